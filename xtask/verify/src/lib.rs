@@ -10,7 +10,6 @@ pub mod membership;
 pub mod paxos;
 pub mod raft;
 pub mod refine;
-pub mod registry;
 pub mod script;
 mod under_test;
 

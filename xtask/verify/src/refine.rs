@@ -10,8 +10,12 @@
 //! | `Hinted` | that action |
 //! | `Specified` | a record whose field `s` is what the action makes of the server's memory, to explain a refusal |
 
-use std::collections::BTreeMap;
+pub(crate) mod lines;
 
+use std::collections::BTreeMap;
+use std::io;
+
+use synod_transport::trace::ReadError;
 use tla_eval::{Evaluator, Modules, Spec, State, Value};
 
 /// A module, parsed once.
@@ -39,9 +43,53 @@ impl Module {
     ///
     /// # Errors
     /// When the constants don't fit the module.
-    pub fn with(&self, constants: BTreeMap<String, Value>) -> Result<Checker<'_>, SpecError> {
-        Evaluator::new(&self.0, constants).map(Checker).map_err(SpecError::of)
+    pub fn with<const N: usize>(&self, constants: [(&str, Value); N]) -> Result<Checker<'_>, SpecError> {
+        Evaluator::new(&self.0, named(constants)).map(Checker).map_err(SpecError::of)
     }
+}
+
+/// Why a run is not allowed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RunError {
+    /// The specification does not allow a step.
+    #[error("at {at} ns, step {number}: {refusal}")]
+    Refused {
+        /// When it happened, in nanoseconds.
+        at: u64,
+        /// The number of the step in the run.
+        number: u64,
+        /// The step.
+        refusal: Box<Refusal>,
+    },
+    /// Lines of the trace contradict each other.
+    #[error("at {at} ns, node {node}: {text}")]
+    Unfit {
+        /// When it happened, in nanoseconds.
+        at: u64,
+        /// The node.
+        node: u64,
+        /// What is wrong.
+        text: String,
+    },
+    /// The specification could not be evaluated.
+    #[error(transparent)]
+    Spec(#[from] SpecError),
+}
+
+/// Why a trace is not accepted.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TraceError {
+    /// It could not be written.
+    #[error("the trace could not be written: {0}")]
+    Write(#[source] io::Error),
+    /// It is not a valid trace.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The specification does not allow the run.
+    #[error(transparent)]
+    Run(#[from] RunError),
 }
 
 /// The module could not be evaluated. This is a mistake in the module or in the translation, not in the code under
@@ -68,7 +116,7 @@ pub struct Step {
     /// The name of the action in the module.
     pub action: &'static str,
     /// The server that takes the step.
-    pub server: Value,
+    pub server: u64,
     /// The state before, with the variable `hint`.
     pub before: State,
     /// The state after, with the same `hint`.
@@ -84,6 +132,8 @@ pub struct Refusal {
     pub conjunct: String,
     /// Where the server's memory differs: the field, its value in the module, and its value in the code.
     pub differences: Vec<[String; 3]>,
+    /// What the step concerns, before and after it.
+    pub states: [String; 2],
 }
 
 impl core::fmt::Display for Refusal {
@@ -93,25 +143,24 @@ impl core::fmt::Display for Refusal {
         for [field, specified, actual] in &self.differences {
             write!(f, "\n  {field}: {specified} in the specification, {actual} in the code")?;
         }
-        Ok(())
+        let [before, after] = &self.states;
+        write!(f, "\n  before: {before}\n  after:  {after}")
     }
 }
 
 /// A module with its constants.
 pub struct Checker<'m>(Evaluator<'m>);
 
-impl core::fmt::Debug for Checker<'_> {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_tuple("Checker").finish_non_exhaustive()
-    }
-}
-
 impl Checker<'_> {
-    /// Checks a step. Returns why it is not allowed, if so.
+    /// Checks a step. Returns why it is not allowed, if so, with the states that `describe` shows.
     ///
     /// # Errors
     /// When the module cannot be evaluated.
-    pub fn check(&self, step: &Step) -> Result<Option<Refusal>, SpecError> {
+    pub fn check(
+        &self,
+        step: &Step,
+        describe: impl FnOnce() -> [String; 2],
+    ) -> Result<Option<Refusal>, SpecError> {
         let Step { action, server, before, after } = step;
         if self.0.step_allowed("Hinted", before, after).map_err(SpecError::of)? {
             return Ok(None);
@@ -122,6 +171,7 @@ impl Checker<'_> {
             action: format!("{action} of server {server}"),
             conjunct: closest.map_or_else(|| "everything".to_owned(), |blocked| blocked.conjunct.clone()),
             differences: self.differences(step),
+            states: describe(),
         }))
     }
 
@@ -129,7 +179,7 @@ impl Checker<'_> {
         let Ok(Value::Record(outcome)) = self.0.value_of("Specified", &step.before) else {
             return Vec::new();
         };
-        let actual = step.after.get("node").and_then(|nodes| nodes.apply(&step.server));
+        let actual = step.after.get("node").and_then(|nodes| nodes.apply(&number(step.server)));
         let (Some(Value::Record(specified)), Some(Value::Record(actual))) = (outcome.get("s"), actual) else {
             return Vec::new();
         };
@@ -147,6 +197,16 @@ impl Checker<'_> {
 /// A number.
 pub fn number(value: u64) -> Value {
     Value::Int(i64::try_from(value).unwrap_or(i64::MAX))
+}
+
+/// A set of numbers.
+pub fn set(values: &[u64]) -> Value {
+    Value::set(values.iter().copied().map(number))
+}
+
+/// Variables or constants.
+pub fn named<const N: usize>(values: [(&str, Value); N]) -> BTreeMap<String, Value> {
+    values.map(|(name, value)| (name.to_owned(), value)).into()
 }
 
 /// A record.
@@ -188,15 +248,15 @@ Specified == [s |-> [value |-> node[hint].value + 1], sends |-> <<>>]
     #[test]
     fn a_step_that_is_not_allowed_is_explained() {
         let module = Module::parse(STEP, &[("Counter", COUNTER)]).expect("a module");
-        let checker = module.with([("Limit".to_owned(), number(5))].into()).expect("constants");
+        let checker = module.with([("Limit", number(5))]).expect("constants");
         let state = |value| {
             let node =
                 function(&[1, 2], |server| record([("value", number(if server == 1 { value } else { 0 }))]));
-            State::from([("node".to_owned(), node), ("hint".to_owned(), number(1))])
+            named([("node", node), ("hint", number(1))])
         };
         let check = |from, to| {
-            let step = Step { action: "Count", server: number(1), before: state(from), after: state(to) };
-            checker.check(&step).expect("it can be evaluated")
+            let step = Step { action: "Count", server: 1, before: state(from), after: state(to) };
+            checker.check(&step, Default::default).expect("it can be evaluated")
         };
         assert_eq!(check(3, 4), None);
         let refusal = check(3, 5).expect("refused");

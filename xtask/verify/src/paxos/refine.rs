@@ -16,7 +16,6 @@ mod trace;
 
 use std::io;
 
-use crate::raft::refine::TraceError;
 use synod_sim::SharedBuffer;
 use synod_transport::trace::{groups, read};
 
@@ -24,8 +23,9 @@ use crate::coverage::Counts;
 use crate::paxos::Fault;
 use crate::paxos::log_cluster::simulate_traced;
 use crate::paxos::run::during;
+use crate::refine::{Module, TraceError};
 
-pub use step::Module;
+pub use step::specification;
 pub use trace::{REAL_PROCESS, STEPS, is_multi_paxos};
 
 /// Checks every step in the trace of a simulation. Returns how often each action and each kind of fault occurred, and the number of [`STEPS`].

@@ -6,7 +6,6 @@
 mod cfg;
 mod edges;
 mod electorate;
-mod error;
 mod incarnation;
 mod log;
 mod message;
@@ -16,8 +15,6 @@ mod trace;
 mod window;
 
 pub use cfg::{expected_states, setup_of};
-pub use edges::{EdgesError, Refined, edges};
-pub(crate) use error::unfit;
-pub use error::{RunError, TraceError};
-pub use spec::{Module, Refusal};
-pub use trace::{simulated, validate_processes, validate_simulation};
+pub use edges::{Refined, edges};
+pub use spec::specification;
+pub use trace::{rejected, simulated, validate_processes, validate_simulation};

@@ -1,34 +1,113 @@
 //! The planted faults of Raft: which invariant each one breaks, and which checkers must find it.
+//!
+//! `cargo xtask plant --all` checks that each checker finds its faults, and that the right invariant breaks.
 
-use crate::registry::{self, Checker};
 use synod_sim::options::DriverFault;
 
 use crate::raft::churn::CHURN;
 use crate::raft::fault::Fault;
 use crate::raft::managed::MANAGED;
-use crate::raft::refine::{Module, RunError, TraceError, simulated};
 
-pub use crate::raft::setup::Plant;
+/// A fault that can be planted.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Plant {
+    /// In the protocol.
+    Core(Fault),
+    /// In the simulated driver or its disks.
+    Driver(DriverFault),
+}
+
+impl Plant {
+    /// Every fault that can be planted.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let core = Fault::ALL.iter().copied().map(Self::Core);
+        core.chain(DriverFault::ALL.iter().copied().map(Self::Driver))
+    }
+
+    /// Its name on a command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Core(fault) => fault.name(),
+            Self::Driver(fault) => fault.name(),
+        }
+    }
+
+    /// What the code does wrong, in a sentence.
+    pub fn about(self) -> &'static str {
+        match self {
+            Self::Core(fault) => fault.about(),
+            Self::Driver(fault) => fault.about(),
+        }
+    }
+
+    /// The fault with this name.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::all().find(|plant| plant.name() == name)
+    }
+}
+
+/// A checker that must find a fault.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Checker {
+    /// Simulations.
+    Simulation {
+        /// The most seeds that it may need.
+        seeds: u64,
+        /// The sizes or kinds of clusters, in this order for each seed.
+        clusters: &'static [u64],
+    },
+    /// Reading from a leader whose lease is about to end.
+    Leases {
+        /// The most seeds that it may need.
+        seeds: u64,
+    },
+    /// Visiting every state of a small cluster.
+    Exploration,
+    /// Comparing the traces of simulations with the specification.
+    Traces {
+        /// The most seeds that it may need.
+        seeds: u64,
+    },
+}
 
 /// What a planted fault breaks, and who must find it.
-pub type Entry = registry::Entry<Fault>;
+#[derive(Clone, Copy, Debug)]
+pub struct Entry {
+    /// The fault.
+    pub plant: Plant,
+    /// Where it comes from: the id of a scenario, or a section of a paper.
+    pub scenario: &'static str,
+    /// The invariant that it breaks.
+    pub breaks: &'static str,
+    /// Other invariants that may break first.
+    pub or: &'static [&'static str],
+    /// Why they may break first; empty if there are none.
+    pub because: &'static str,
+    /// Each of these checkers must find the fault on its own.
+    pub checkers: &'static [Checker],
+    /// The seed that tests simulate first. It saves time if few seeds find the fault.
+    pub seed: u64,
+}
+
+impl Entry {
+    /// Whether the fault may break this invariant first.
+    pub fn expects(&self, invariant: &str) -> bool {
+        invariant == REJECTED
+            || core::iter::once(&self.breaks).chain(self.or).any(|it| is_same(it, invariant))
+    }
+}
+
+/// The invariant that counts as broken when the specification doesn't allow a step.
+pub const REJECTED: &str = "the specification";
+
+/// Compares the names of invariants. Some are written with hyphens and some with spaces.
+pub fn is_same(one: &str, other: &str) -> bool {
+    one.replace('-', " ") == other.replace('-', " ")
+}
 
 /// The entry of a planted fault.
 pub fn entry(plant: Plant) -> Option<&'static Entry> {
     ENTRIES.iter().find(|entry| entry.plant == plant)
-}
-
-/// Simulates a cluster with this fault and compares its trace with the specification. Returns the reason if a step is not
-/// allowed.
-///
-/// # Errors
-/// When the trace or the specification cannot be read.
-pub fn rejected(module: &Module, fault: Fault, seed: u64) -> Result<Option<String>, TraceError> {
-    match simulated(module, seed, if seed % 2 == 0 { 3 } else { 5 }, Some(fault)) {
-        Ok(_) => Ok(None),
-        Err(TraceError::Run(error)) if !matches!(error, RunError::Spec(_)) => Ok(Some(error.to_string())),
-        Err(error) => Err(error),
-    }
 }
 
 const FIXED: Checker = Checker::Simulation { seeds: 3_000, clusters: &[5, 3] };

@@ -1,4 +1,4 @@
-//! What all clusters with a replicated log have in common: settings, invariants and planted faults.
+//! What all clusters with a replicated log have in common: settings and invariants.
 
 use std::time::Duration;
 
@@ -10,12 +10,8 @@ use synod_transport::machine::Machine;
 use synod_transport::quorum::{Members, Static};
 use synod_transport::store::LogSummary;
 
-use crate::raft::fault::Fault;
 use crate::raft::node::LogState;
 use crate::raft::simulation_invariants;
-
-/// A planted fault: one of Raft, or one of the simulated driver.
-pub type Plant = crate::registry::Plant<Fault>;
 
 /// All invariants: those of every replicated log, and those of Raft's figure 3, which also hold for Multi-Paxos.
 pub fn invariants<M: Machine + LogState + 'static>() -> Vec<Box<dyn Invariant<M>>> {

@@ -16,7 +16,8 @@ use crate::raft::coverage::watched;
 use crate::raft::fault::Fault;
 use crate::raft::managed::{self, MANAGED};
 use crate::raft::node::{self, Node};
-use crate::raft::setup::{Plant, config, factory_of, fixed, invariants};
+use crate::raft::registry::Plant;
+use crate::raft::setup::{config, factory_of, fixed, invariants};
 use crate::raft::unreliable::{self, Scenario, Times};
 
 /// Simulates a cluster with this many nodes, or one whose members change if that is [`MANAGED`] or [`CHURN`]. The seed

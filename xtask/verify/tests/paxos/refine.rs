@@ -4,12 +4,12 @@ use synod_sim::SharedBuffer;
 use synod_verify::coverage::Counts;
 use synod_verify::paxos::Fault;
 use synod_verify::paxos::log_cluster::simulate_traced;
-use synod_verify::paxos::refine::{Module, simulated, validate_simulation};
-use synod_verify::raft::refine::{RunError, TraceError};
+use synod_verify::paxos::refine::{simulated, specification, validate_simulation};
+use synod_verify::refine::{RunError, TraceError};
 
 #[test]
 fn ten_runs_conform_and_take_every_action_of_the_specification() {
-    let module = Module::read().unwrap();
+    let module = specification().unwrap();
     let mut seen = Counts::new();
     for seed in 0..10 {
         seen.extend(simulated(&module, seed, None).unwrap_or_else(|error| panic!("seed {seed}: {error}")));
@@ -29,7 +29,7 @@ fn ten_runs_conform_and_take_every_action_of_the_specification() {
 
 #[test]
 fn the_specification_rejects_planted_faults() {
-    let module = Module::read().unwrap();
+    let module = specification().unwrap();
     // To save time, each search begins at a seed that is known to reveal the fault.
     for (fault, from, action) in [
         (Fault::KeepOwnLog, 2, "Lead"),
@@ -100,9 +100,9 @@ fn trace(seed: u64) -> String {
 }
 
 fn validate(trace: &str) -> Result<Counts, TraceError> {
-    validate_simulation(&Module::read().unwrap(), trace.as_bytes())
+    validate_simulation(&specification().unwrap(), trace.as_bytes())
 }
 
 fn is_refused(result: &Result<Counts, TraceError>, action: &str) -> bool {
-    matches!(result, Err(TraceError::Run(RunError::Refused { refusal, .. })) if refusal.reason.action.starts_with(action))
+    matches!(result, Err(TraceError::Run(RunError::Refused { refusal, .. })) if refusal.action.starts_with(action))
 }

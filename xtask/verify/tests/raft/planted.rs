@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use synod_verify::raft::registry::{ENTRIES, Plant};
+use synod_verify::raft::registry::{ENTRIES, Plant, is_same};
 use synod_verify::raft::{Node, invariants};
-use synod_verify::registry::is_same;
 
 #[test]
 fn every_fault_has_an_entry_and_every_entry_a_checker() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use synod_transport::trace::{Line, LineGroup, Value, groups, read};
-use synod_verify::raft::refine::{Module, validate_simulation};
+use synod_verify::raft::refine::{specification, validate_simulation};
 use synod_verify::raft::script::{Problem, ScriptError, record, trace};
 
 use crate::recorded::{self, scripts};
@@ -89,7 +89,7 @@ fn every_script_has_a_complete_and_repeatable_trace() {
 
 #[test]
 fn the_specification_allows_every_step_of_the_scripts() {
-    let module = Module::read().unwrap();
+    let module = specification().unwrap();
     let mut steps = 0;
     // In the specification, servers start with an empty disk.
     for (name, script) in scripts("raft").iter().filter(|(_, script)| !script.contains("\ndisk ")) {

@@ -8,11 +8,11 @@ use anyhow::{Context as _, Result, bail, ensure};
 use indicatif::ProgressBar;
 use synod_picture::{Look, checked_story, page, read_file};
 use synod_sim::explorer::cluster::Bounds;
-use synod_sim::explorer::{End, Progress};
+use synod_sim::explorer::{End, Progress, Report};
 use synod_verify::membership::{Fault as MembershipFault, explore as membership, find};
 use synod_verify::raft::Fault;
 use synod_verify::raft::small_cluster::{
-    Explored, Setup, explore, explore_members, find_in, member_bounds, setup_for,
+    Explored, Setup, explore, explore_members, member_bounds, setup_for,
 };
 
 use xtask::{Verdict, write_file};
@@ -285,16 +285,18 @@ fn plant(args: &Args, faults: &[Fault]) -> Result<Verdict> {
     println!("{:<26} {:>5} {:>10} {:>8}  property", "fault", "steps", "states", "seconds");
     let mut missed = 0usize;
     for fault in faults {
-        let Some(found) = find_in(&args.setup(Some(*fault)), *fault, args.threads())? else {
+        let explored = explore(&args.setup(Some(*fault)), args.threads(), |_| {})?;
+        let Some((length, violation)) = explored.found() else {
             missed += 1;
             println!("{:<26} NOT FOUND. To repeat: {}", fault.name(), args.command(Some(*fault)));
             continue;
         };
-        let (name, property) = (fault.name(), found.invariant);
-        println!("{name:<26} {:>5} {:>10} {:>8.2}  {property}", found.length, found.states, found.seconds);
+        let Report { states, seconds, .. } = explored.report;
+        let (name, property) = (fault.name(), violation.invariant);
+        println!("{name:<26} {length:>5} {states:>10} {seconds:>8.2}  {property}");
         if faults.len() == 1 {
-            println!("\n{property}: {}\n", found.text);
-            report(args, &found.explored, Some(*fault))?;
+            println!("\n{property}: {}\n", violation.text);
+            report(args, &explored, Some(*fault))?;
         }
     }
     println!("{} of {} planted faults found", faults.len() - missed, faults.len());
@@ -329,10 +331,9 @@ fn draw(args: &Args, explored: &Explored, fault: Option<Fault>, file: &Path) -> 
          are lost and reordered, disks are slow, and power can fail at any moment.",
         explored.cluster.members().ids().len()
     );
-    let plant = fault.map(synod_verify::raft::registry::Plant::Core);
     let look = Look {
         title: fault.map_or("A counterexample", Fault::name).to_owned(),
-        story: checked_story(&run, &scene, plant.map(|it| (it.name(), it.about()))),
+        story: checked_story(&run, &scene, fault.map(|it| (it.name(), it.about()))),
         command: args.command(fault),
         open_at: "axis=order&open=violation".to_owned(),
         ..Look::default()
@@ -365,7 +366,7 @@ fn describe(setup: &Setup, threads: usize) -> String {
 
 #[expect(clippy::cast_precision_loss, reason = "for people to read")]
 fn print_cost(explored: &Explored, cpu: Option<Duration>) {
-    let tables = explored.tables();
+    let tables = explored.cluster.tables();
     println!(
         "  {} distinct node states, {} messages, {} reactions, {} histories; checked {} combinations",
         tables.nodes, tables.messages, tables.reactions, tables.memories, tables.checks

@@ -6,10 +6,9 @@ use std::time::Instant;
 use anyhow::{Result, bail, ensure};
 use synod_verify::membership::{Fault, find};
 use synod_verify::raft::leases::stale_read;
-use synod_verify::raft::refine::Module;
-use synod_verify::raft::registry::{ENTRIES, Entry, Plant, entry, rejected};
-use synod_verify::raft::small_cluster;
-use synod_verify::registry::{Checker, REJECTED, is_same};
+use synod_verify::raft::refine::{rejected, specification};
+use synod_verify::raft::registry::{Checker, ENTRIES, Entry, Plant, REJECTED, entry, is_same};
+use synod_verify::raft::small_cluster::{explore, setup_for};
 
 use xtask::Verdict;
 
@@ -42,7 +41,7 @@ struct Finding {
     /// The number of seeds or states until it was found.
     effort: u64,
     nodes: u64,
-    invariant: String,
+    invariant: &'static str,
     text: String,
 }
 
@@ -56,7 +55,7 @@ struct Row {
 
 impl Row {
     fn is_good(&self) -> bool {
-        self.found.as_ref().is_some_and(|found| self.entry.expects(&found.invariant))
+        self.found.as_ref().is_some_and(|found| self.entry.expects(found.invariant))
     }
 
     /// The command that repeats the check.
@@ -147,15 +146,16 @@ fn check(entry: &'static Entry, checker: Checker, most: Option<u64>) -> Result<R
             })?
         }
         (Checker::Exploration, Plant::Core(fault)) => {
-            small_cluster::find(fault, cores::count())?.map(|found| Finding {
-                effort: found.states,
+            let explored = explore(&setup_for(fault), cores::count(), |_| {})?;
+            explored.found().map(|(length, violation)| Finding {
+                effort: explored.report.states,
                 nodes: 0,
-                invariant: found.invariant.to_owned(),
-                text: format!("{} steps: {}", found.length, found.text),
+                invariant: violation.invariant,
+                text: format!("{length} steps: {}", violation.text),
             })
         }
         (Checker::Traces { seeds }, Plant::Core(fault)) => {
-            let module = Module::read()?;
+            let module = specification()?;
             first_seed(at_most(seeds), REJECTED, |seed| Ok(rejected(&module, fault, seed)?))?
         }
     };
@@ -183,7 +183,7 @@ fn print(row: &Row) {
     let verdict = match found {
         None => format!("NOT FOUND ({})", entry.breaks),
         Some(found) if found.invariant == REJECTED => format!("rejected by {REJECTED}"),
-        Some(found) if is_same(&found.invariant, entry.breaks) => found.invariant.clone(),
+        Some(found) if is_same(found.invariant, entry.breaks) => found.invariant.to_owned(),
         Some(found) if row.is_good() => format!("{} ({}: {})", found.invariant, entry.breaks, entry.because),
         Some(found) => format!("NOT AS EXPECTED: {} ({}): {}", found.invariant, entry.breaks, found.text),
     };
@@ -196,12 +196,12 @@ fn print(row: &Row) {
 /// Finds the first seed for which `check` says how it breaks this invariant.
 fn first_seed(
     seeds: u64,
-    invariant: &str,
+    invariant: &'static str,
     check: impl Fn(u64) -> Result<Option<String>>,
 ) -> Result<Option<Finding>> {
     for seed in 0..seeds {
         if let Some(text) = check(seed)? {
-            return Ok(Some(Finding { effort: seed + 1, nodes: 0, invariant: invariant.to_owned(), text }));
+            return Ok(Some(Finding { effort: seed + 1, nodes: 0, invariant, text }));
         }
     }
     Ok(None)
@@ -212,12 +212,7 @@ fn simulate(plant: Plant, seeds: Range<u64>, clusters: &[u64]) -> Result<Option<
     let run = |seed| {
         Ok(clusters.iter().find_map(|&nodes| {
             let broken = synod_verify::raft::simulate(seed, nodes, Some(plant)).0.violation?;
-            Some(Finding {
-                effort: seed + 1,
-                nodes,
-                invariant: broken.invariant.to_owned(),
-                text: broken.text,
-            })
+            Some(Finding { effort: seed + 1, nodes, invariant: broken.invariant, text: broken.text })
         }))
     };
     let mut found = Vec::new();
@@ -232,14 +227,10 @@ fn simulate(plant: Plant, seeds: Range<u64>, clusters: &[u64]) -> Result<Option<
 mod tests {
     use super::*;
 
-    fn row(invariant: Option<&str>) -> Row {
+    fn row(invariant: Option<&'static str>) -> Row {
         let entry = super::entry(Plant::from_name("ack-before-sync").expect("there")).expect("listed");
-        let found = invariant.map(|invariant| Finding {
-            effort: 7,
-            nodes: 3,
-            invariant: invariant.to_owned(),
-            text: String::new(),
-        });
+        let found =
+            invariant.map(|invariant| Finding { effort: 7, nodes: 3, invariant, text: String::new() });
         Row { entry, checker: Checker::Simulation { seeds: 10, clusters: &[3] }, found, seconds: 0.0 }
     }
 

@@ -6,18 +6,19 @@ use std::io::{BufReader, BufWriter};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use synod_transport::trace::read;
 use synod_verify::coverage::{Counts, add_counts};
 use synod_verify::paxos::{Fault as PaxosFault, log_cluster::simulate_traced, refine as paxos};
 use synod_verify::raft::refine::{
-    Module, RunError, TraceError, simulated, validate_processes, validate_simulation,
+    rejected, simulated, specification, validate_processes, validate_simulation,
 };
-use synod_verify::raft::{Fault, MANAGED, registry::rejected};
+use synod_verify::raft::{Fault, MANAGED};
+use synod_verify::refine::{RunError, TraceError};
 
 use xtask::Verdict;
 
-use crate::report::print_counts;
+use crate::report::{fault_named, print_counts};
 
 /// Checks traces against the specification. Without traces, it runs simulations and checks those.
 #[derive(clap::Args, Clone, Debug)]
@@ -50,7 +51,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         return record(args.from, path);
     }
     if !args.traces.is_empty() {
-        return recorded(&Module::read()?, &args.traces);
+        return recorded(&args.traces);
     }
     ensure!(args.seeds > 0, "--seeds must not be zero");
     ensure!(args.from.checked_add(args.seeds).is_some(), "--from is too large for so many seeds");
@@ -68,11 +69,11 @@ fn record(seed: u64, path: &Path) -> Result<Verdict> {
 }
 
 /// Checks recorded traces.
-fn recorded(module: &Module, traces: &[PathBuf]) -> Result<Verdict> {
+fn recorded(traces: &[PathBuf]) -> Result<Verdict> {
     let mut verdict = Verdict::Holds;
     for path in traces {
         let begun = Instant::now();
-        let checked = if path.is_dir() { folder(module, path) } else { file(module, path) };
+        let checked = if path.is_dir() { folder(path) } else { file(path) };
         match checked? {
             Ok((0, _)) => {
                 verdict = Verdict::Broken;
@@ -97,12 +98,12 @@ fn recorded(module: &Module, traces: &[PathBuf]) -> Result<Verdict> {
 /// The number of steps and a remark, or why the trace was rejected.
 type Checked = Result<(u64, String), TraceError>;
 
-fn file(module: &Module, path: &Path) -> Result<Checked> {
+fn file(path: &Path) -> Result<Checked> {
     let steps = if is_multi_paxos(path)? {
-        let counts = paxos::validate_simulation(&paxos::Module::read()?, open(path)?);
+        let counts = paxos::validate_simulation(&paxos::specification()?, open(path)?);
         counts.map(|counts| counts.get(paxos::STEPS).copied().unwrap_or(0))
     } else {
-        validate_simulation(module, open(path)?)
+        validate_simulation(&specification()?, open(path)?)
     };
     Ok(steps.map(|steps| (steps, String::new())))
 }
@@ -114,7 +115,7 @@ fn is_multi_paxos(path: &Path) -> Result<bool> {
 }
 
 /// Checks the traces of all nodes of a demo.
-fn folder(module: &Module, path: &Path) -> Result<Checked> {
+fn folder(path: &Path) -> Result<Checked> {
     let processes = traces_in(path)?;
     ensure!(!processes.is_empty(), "{} contains no file like node-1.life-1.ndjson", path.display());
     let files = processes.iter().flat_map(|(_, files)| files);
@@ -122,16 +123,16 @@ fn folder(module: &Module, path: &Path) -> Result<Checked> {
         ensure!(!is_multi_paxos(file)?, "{}: {}", file.display(), paxos::REAL_PROCESS);
     }
     let readers = files.map(|(_, file)| open(file)).collect::<Result<Vec<_>>>()?;
-    Ok(validate_processes(module, readers).map(|(steps, cut)| {
+    Ok(validate_processes(&specification()?, readers).map(|(steps, cut)| {
         (steps, format!(" from {} nodes, {cut} traces cut off when a node was killed", processes.len()))
     }))
 }
 
 /// A node, with its trace files ordered by start.
-pub(crate) type Process = (u64, Vec<(u64, PathBuf)>);
+type Process = (u64, Vec<(u64, PathBuf)>);
 
 /// Finds the traces in a folder of `demo --trace`.
-pub(crate) fn traces_in(folder: &Path) -> Result<Vec<Process>> {
+fn traces_in(folder: &Path) -> Result<Vec<Process>> {
     let mut found = std::collections::BTreeMap::<u64, Vec<(u64, PathBuf)>>::new();
     let entries = fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?;
     for entry in entries {
@@ -157,9 +158,9 @@ fn open(path: &Path) -> Result<BufReader<File>> {
 
 fn simulate_raft(args: &Args) -> Result<Verdict> {
     const COMMAND: &str = "cargo xtask validate";
-    let module = Module::read()?;
+    let module = specification()?;
     if let Some(name) = &args.plant {
-        let Some(fault) = Fault::from_name(name) else { bail!("no fault is called {name}") };
+        let fault: Fault = fault_named(name)?;
         return planted(args, COMMAND, name, |seed| Ok(rejected(&module, fault, seed)?));
     }
     let nodes = |seed| match seed % 3 {
@@ -176,9 +177,9 @@ fn simulate_raft(args: &Args) -> Result<Verdict> {
 
 fn simulate_paxos(args: &Args) -> Result<Verdict> {
     const COMMAND: &str = "cargo xtask validate --protocol paxos";
-    let module = paxos::Module::read()?;
+    let module = paxos::specification()?;
     if let Some(name) = &args.plant {
-        let Some(fault) = PaxosFault::from_name(name) else { bail!("no fault of Paxos is called {name}") };
+        let fault: PaxosFault = fault_named(name)?;
         return planted(args, COMMAND, name, |seed| match paxos::simulated(&module, seed, Some(fault)) {
             Ok(_) => Ok(None),
             Err(TraceError::Run(why @ RunError::Refused { .. })) => Ok(Some(why.to_string())),
@@ -254,9 +255,8 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("node-1.life-1.ndjson");
         assert_eq!(record(1, &path).expect("a trace"), Verdict::Holds);
-        let module = Module::read().expect("the module");
-        assert_eq!(recorded(&module, &[path]).expect("it can be read"), Verdict::Holds);
-        let refused = recorded(&module, &[folder.path().to_owned()]).expect_err("a folder of processes");
+        assert_eq!(recorded(&[path]).expect("it can be read"), Verdict::Holds);
+        let refused = recorded(&[folder.path().to_owned()]).expect_err("a folder of processes");
         assert!(refused.to_string().contains("real process"), "{refused}");
     }
 
@@ -265,13 +265,12 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("run.ndjson");
         fs::write(&path, "{\"at\":1}\n").expect("a file");
-        let module = Module::read().expect("the module");
-        assert_eq!(recorded(&module, &[path]).expect("it can be read"), Verdict::Broken);
-        assert!(recorded(&module, &[folder.path().join("none.ndjson")]).is_err());
+        assert_eq!(recorded(&[path]).expect("it can be read"), Verdict::Broken);
+        assert!(recorded(&[folder.path().join("none.ndjson")]).is_err());
         let empty = folder.path().join("empty.ndjson");
         fs::write(&empty, "").expect("a file");
         assert_eq!(
-            recorded(&module, &[empty]).expect("it can be read"),
+            recorded(&[empty]).expect("it can be read"),
             Verdict::Broken,
             "an empty trace proves nothing"
         );

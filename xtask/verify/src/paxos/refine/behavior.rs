@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::raft::refine::RunError;
+use crate::refine::RunError;
 use synod_transport::ids::Position;
 use synod_transport::replication::TermLog;
 
@@ -13,7 +13,6 @@ use super::step::{Hint, State, StepChecker};
 use crate::coverage::Counts;
 
 /// The state of the specification, and the steps that led to it.
-#[derive(Debug)]
 pub(super) struct Behavior<'m> {
     checker: StepChecker<'m>,
     /// The variable `promised`. After a `LatePromise`, it is lower than the ballot on the node's disk.

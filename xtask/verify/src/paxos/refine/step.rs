@@ -7,8 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::raft::refine::Refusal;
-use crate::refine::{self, Checker, SpecError, function, number, record};
+use crate::refine::{self, Checker, Module, Refusal, SpecError, function, named, number, record, set};
 use synod_transport::replication::TermLog;
 use tla_eval::Value;
 
@@ -21,18 +20,12 @@ const STEP: &str = include_str!("../../../../../paxos/spec/LogStep.tla");
 /// The value of every entry except a leader's first. Traces don't contain payloads.
 const COMMAND: &str = "command";
 
-/// The specification of Multi-Paxos, parsed once.
-#[derive(Debug)]
-pub struct Module(refine::Module);
-
-impl Module {
-    /// Parses the specification.
-    ///
-    /// # Errors
-    /// When it is not valid TLA+.
-    pub fn read() -> Result<Self, SpecError> {
-        refine::Module::parse(STEP, &[("Log", LOG), ("Consensus", CONSENSUS)]).map(Self)
-    }
+/// Parses the specification of Multi-Paxos.
+///
+/// # Errors
+/// When it is not valid TLA+.
+pub fn specification() -> Result<Module, SpecError> {
+    Module::parse(STEP, &[("Log", LOG), ("Consensus", CONSENSUS)])
 }
 
 /// The variable `hint` of `LogStep.tla`.
@@ -64,7 +57,6 @@ pub(super) struct State<L = TermLog> {
 type ShortLog = Vec<(u64, bool)>;
 
 /// The module for one cluster.
-#[derive(Debug)]
 pub(super) struct StepChecker<'m> {
     checker: Checker<'m>,
     nodes: Vec<u64>,
@@ -74,15 +66,14 @@ pub(super) struct StepChecker<'m> {
 
 impl<'m> StepChecker<'m> {
     pub(super) fn new(module: &'m Module, nodes: Vec<u64>) -> Result<Self, SpecError> {
-        let constants = [
+        let checker = module.with([
             ("Values", Value::set([Value::string(COMMAND)])),
-            ("Nodes", Value::set(nodes.iter().copied().map(number))),
+            ("Nodes", set(&nodes)),
             // The hint names the ballot, so no action reads this set.
             ("Ballots", Value::set([])),
             ("Length", number(u64::MAX)),
             ("Fault", Value::string("none")),
-        ];
-        let checker = module.0.with(constants.map(|(name, value)| (name.to_owned(), value)).into())?;
+        ])?;
         Ok(Self { checker, nodes, allowed: BTreeSet::new() })
     }
 
@@ -94,13 +85,12 @@ impl<'m> StepChecker<'m> {
             return Ok(None);
         }
         let [before, after] = short.1.each_ref().map(|state| state.to_values(short.0, &self.nodes));
-        let step = refine::Step { action: hint.action, server: number(hint.node), before, after };
-        let Some(reason) = self.checker.check(&step)? else {
+        let step = refine::Step { action: hint.action, server: hint.node, before, after };
+        let refusal = self.checker.check(&step, || states.map(|state| state.describe(hint)))?;
+        if refusal.is_none() {
             self.allowed.insert(short);
-            return Ok(None);
-        };
-        let [before, after] = states.map(|state| state.describe(hint));
-        Ok(Some(Refusal { reason, before, after }))
+        }
+        Ok(refusal)
     }
 }
 
@@ -168,21 +158,20 @@ impl State<ShortLog> {
         let accepts =
             self.accepts.iter().map(|log| record([kind("accept"), ballot(), ("log", sequence(log))]));
         let matched = |_| function(nodes, |node| number(self.matched.get(&node).copied().unwrap_or(0)));
-        let named = record([
+        let hinted = record([
             ("action", Value::string(hint.action)),
             ("node", number(hint.node)),
             ballot(),
             ("index", number(hint.index)),
             ("written", number(hint.written)),
         ]);
-        let variables = [
+        named([
             ("promised", function(&[hint.node], |_| number(self.promised))),
             ("log", function(&[hint.node], |_| sequence(&self.log))),
             ("matched", function(&[hint.ballot], matched)),
             ("messages", Value::set(promises.chain(accepts))),
-            ("hint", named),
-        ];
-        variables.map(|(name, value)| (name.to_owned(), value)).into()
+            ("hint", hinted),
+        ])
     }
 }
 

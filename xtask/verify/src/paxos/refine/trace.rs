@@ -6,15 +6,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::raft::refine::{RunError, unfit};
 use synod_transport::ids::{LogIndex, Position, Term};
 use synod_transport::replication::TermLog;
 use synod_transport::trace::{Line, LineGroup, Value};
 
 use super::behavior::Behavior;
 use super::log::len;
-use super::step::{Module, StepChecker};
+use super::step::StepChecker;
 use crate::coverage::Counts;
+use crate::refine::lines::{check_failure, number, numbers, pair, unfit};
+use crate::refine::{Module, RunError};
 
 /// The name under which the steps of the code are counted.
 pub const STEPS: &str = "steps of the code";
@@ -130,9 +131,7 @@ impl Run<'_> {
         behavior.count(STEPS);
         let node = self.nodes.get_mut(&input.node).ok_or_else(|| unfit(input, "the node has not started"))?;
         if end.event == "Failed" {
-            // After a disk error, the node crashes. A broken invariant is a bug.
-            let error = end.get("error").and_then(Value::as_text).unwrap_or_default();
-            return if error.starts_with("invariant broken") { Err(unfit(end, error)) } else { Ok(()) };
+            return check_failure(end);
         }
         let memory = Memory::of(end, &self.members)?;
         let received = input.message.is_some().then(|| Message::read(input)).transpose()?;
@@ -311,12 +310,7 @@ impl Memory {
                 commit: state.get("commit")?.as_number()?,
                 base: position(state.get("log")?.get("base")?)?,
                 runs: runs(state.get("log")?.get("runs")?)?,
-                members: state
-                    .get("members")?
-                    .as_list()?
-                    .iter()
-                    .map(Value::as_number)
-                    .collect::<Option<_>>()?,
+                members: numbers(state.get("members")?)?,
             })
         };
         line.state.as_ref().and_then(read).ok_or_else(|| unfit(line, "this is not a state of Multi-Paxos"))
@@ -359,14 +353,8 @@ impl Message {
     }
 }
 
-fn number(line: &Line, name: &str) -> Result<u64, RunError> {
-    let found = line.get(name).and_then(Value::as_number);
-    found.ok_or_else(|| unfit(line, &format!("{} lacks the number {name}", line.event)))
-}
-
 fn position(value: &Value) -> Option<Position> {
-    let [ballot, index] = value.as_list()? else { return None };
-    Some(Position::new(ballot.as_number()?, index.as_number()?))
+    pair(value).map(|(ballot, index)| Position::new(ballot, index))
 }
 
 fn runs(value: &Value) -> Option<Vec<(Term, u64)>> {

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-use crate::refine::SpecError;
+use crate::refine::{Refusal, SpecError};
+use anyhow::{Result, ensure};
 use synod_raft::Ballot;
-use synod_sim::explorer::cluster::{Action, Budget, Cause, Local, State};
+use synod_sim::explorer::cluster::{Action, Budget, Cause, Local, Packet, State};
 use synod_sim::explorer::{End, Explorer};
 use synod_transport::ids::NodeId;
 use synod_transport::machine::Machine as _;
@@ -16,10 +17,10 @@ use synod_transport::store::LogSummary;
 use super::electorate::Electorate;
 use super::log::Log;
 use super::message::Message;
-use super::spec::{Constants, Limits, Module, Refusal, StepChecker};
+use super::spec::{StepChecker, specification};
 use super::state::{Hint, Image, Memory, Server, Step};
 use crate::raft::node::Node;
-use crate::raft::small_cluster::{Cluster, Failure, Past, Setup, cluster};
+use crate::raft::small_cluster::{Cluster, Setup, cluster};
 
 /// The result of [`edges`].
 #[derive(Debug)]
@@ -36,10 +37,10 @@ pub struct Refined {
 ///
 /// # Errors
 /// When the cluster cannot be explored completely, or the specification cannot be read.
-pub fn edges(setup: &Setup, threads: usize) -> Result<Refined, EdgesError> {
-    let model = cluster(setup).map_err(Failure::from)?;
-    let module = Module::read()?;
-    let checker = module.with(&constants(setup))?;
+pub fn edges(setup: &Setup, threads: usize) -> Result<Refined> {
+    let model = cluster(setup)?;
+    let (module, electorate) = (specification()?, Electorate::of((1..=setup.bounds.nodes as u64).collect()));
+    let checker = StepChecker::new(&module, &electorate, setup.pre_vote, Some(setup))?;
     let (edges, refused) = (AtomicU64::new(0), OnceLock::new());
     let checked = Mutex::new(HashSet::new());
     let report = Explorer::new(&model)
@@ -58,58 +59,10 @@ pub fn edges(setup: &Setup, threads: usize) -> Result<Refined, EdgesError> {
                 let _ = refused.set(problem);
             }
         })
-        .run()
-        .map_err(Failure::from)?;
+        .run()?;
     let refused = refused.into_inner().transpose()?.flatten();
-    if report.end != End::Complete && refused.is_none() {
-        return Err(EdgesError::Cut { states: report.states });
-    }
+    ensure!(report.end == End::Complete || refused.is_some(), "stopped after {} states", report.states);
     Ok(Refined { states: report.states, edges: edges.into_inner(), refused })
-}
-
-/// Why the steps could not be checked.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum EdgesError {
-    /// The cluster cannot be explored.
-    #[error(transparent)]
-    Explore(#[from] Failure),
-    /// There are more states than the setup allows.
-    #[error("stopped after {states} states")]
-    Cut {
-        /// States visited.
-        states: u64,
-    },
-    /// The specification cannot be evaluated.
-    #[error(transparent)]
-    Spec(#[from] SpecError),
-}
-
-/// The constants that give the specification the same bounds.
-fn constants(setup: &Setup) -> Constants {
-    let bounds = &setup.bounds;
-    let name = |slot: usize| slot as u64 + 1;
-    let campaigners = bounds.campaigners.slots().filter(|slot| *slot < bounds.nodes).map(name);
-    Constants {
-        electorate: Electorate::of((0..bounds.nodes).map(name).collect()),
-        pre_votes: setup.pre_vote,
-        exact: Some(Limits {
-            campaigners: campaigners.collect(),
-            loss: bounds.loss,
-            numbers: [
-                ("MaxTerm", bounds.max_term),
-                ("MaxLog", bounds.max_log),
-                ("Batch", setup.max_batch.into()),
-                ("InFlight", bounds.in_flight as u64),
-                ("Unsynced", bounds.unsynced as u64),
-                ("Sealed", bounds.sealed as u64),
-                ("Proposals", bounds.proposals.into()),
-                ("Crashes", bounds.crashes.into()),
-                ("Duplicates", bounds.duplicates.into()),
-                ("Intervals", bounds.intervals.into()),
-            ],
-        }),
-    }
 }
 
 fn check(
@@ -137,17 +90,15 @@ fn hint(cluster: &Cluster, state: &State, action: &Action) -> Option<Hint> {
     let told = cluster.step_details(state, action)?;
     let server = told.node.get();
     Some(match action.cause {
-        Cause::Timeout => Hint::Campaign { server },
-        Cause::Interval => Hint::Interval { server },
-        Cause::Propose => Hint::Propose { server },
-        Cause::Persist(count) => Hint::Persist { server, count: count.into() },
+        Cause::Timeout => Hint::new("Campaign", server),
+        Cause::Interval => Hint::new("Interval", server),
+        Cause::Propose => Hint::new("Propose", server),
+        Cause::Persist(count) => Hint { count: count.into(), ..Hint::new("Persist", server) },
         // The specification counts the images that are left, the explorer the writes that survive.
-        Cause::Crash(survive) => Hint::Crash { server, count: u64::from(survive) + 1 },
+        Cause::Crash(survive) => Hint { count: u64::from(survive) + 1, ..Hint::new("Crash", server) },
         Cause::Deliver(_) => {
-            let packet = told.delivered?;
-            let message =
-                Message::read(packet.from.get(), packet.to.get(), &observe_message(&packet.message))?;
-            if action.repeated { Hint::Duplicate { message } } else { Hint::Receive { message } }
+            let message = message(told.delivered.as_ref()?)?;
+            Hint::on(if action.repeated { "Duplicate" } else { "Receive" }, &message)
         }
         Cause::Read(_) | Cause::Operate(_) => return None,
     })
@@ -156,23 +107,12 @@ fn hint(cluster: &Cluster, state: &State, action: &Action) -> Option<Hint> {
 /// Translates a state of the explorer, field by field.
 fn state(cluster: &Cluster, state: &State) -> Option<super::state::State> {
     let view = cluster.state_details(state)?;
-    let past = match &view.memory {
-        Ok(past) => Past::clone(past),
-        Err(_) => return None,
-    };
-    let read = |number: u32| {
-        let packet = cluster.packet(number)?;
-        Message::read(packet.from.get(), packet.to.get(), &observe_message(&packet.message))
-    };
+    let past = view.memory.as_ref().ok()?;
     let mut servers = BTreeMap::new();
     for node in &view.nodes {
-        servers.insert(node.machine.id().get(), server(node, read)?);
+        servers.insert(node.machine.id().get(), server(cluster, node)?);
     }
-    let net = view
-        .network
-        .iter()
-        .map(|packet| Message::read(packet.from.get(), packet.to.get(), &observe_message(&packet.message)))
-        .collect::<Option<_>>()?;
+    let net = view.network.iter().map(|packet| message(packet)).collect::<Option<_>>()?;
     let spent = [Budget::Proposals, Budget::Crashes, Budget::Duplicates, Budget::Intervals];
     let led = |term: u64| {
         past.leaders.iter().find(|(it, _)| it.get() == term).map_or(0, |(_, leader)| leader.get())
@@ -186,8 +126,15 @@ fn state(cluster: &Cluster, state: &State) -> Option<super::state::State> {
     })
 }
 
-fn server(node: &Local<Node>, read: impl Fn(u32) -> Option<Message>) -> Option<Server> {
-    let seals = node.seals.iter().map(|seal| Some((seal.after.into(), read(seal.packet)?)));
+fn message(packet: &Packet<synod_raft::Message>) -> Option<Message> {
+    Message::read(packet.from.get(), packet.to.get(), &observe_message(&packet.message))
+}
+
+fn server(cluster: &Cluster, node: &Local<Node>) -> Option<Server> {
+    let seals = node
+        .seals
+        .iter()
+        .map(|seal| Some((seal.after.into(), message(cluster.packet(seal.packet).as_ref()?)?)));
     Some(Server {
         memory: Memory::read(&node.machine.observe(), true)?,
         images: node.images.iter().map(image).collect::<Option<_>>()?,

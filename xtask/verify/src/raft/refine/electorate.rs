@@ -2,6 +2,8 @@
 
 use synod_transport::trace::Value as Seen;
 
+use crate::refine::lines::numbers;
+
 /// Who belongs to the cluster and who votes, as far as one server knows.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Electorate {
@@ -19,13 +21,13 @@ impl Electorate {
 
     /// Reads what a server's state shows.
     pub(super) fn read(server: u64, state: &Seen) -> Option<Self> {
-        let ids = |value: &Seen| value.as_list()?.iter().map(Seen::as_number).collect::<Option<Vec<u64>>>();
-        let members = ids(state.get("members")?)?;
-        let mut it = Self::of(members);
+        let mut it = Self::of(numbers(state.get("members")?)?);
         match state.get("configuration") {
             None => {}
             Some(Seen::Null) => it.halves.clear(),
-            Some(known) => it.halves = vec![ids(known.get("incoming")?)?, ids(known.get("outgoing")?)?],
+            Some(known) => {
+                it.halves = vec![numbers(known.get("incoming")?)?, numbers(known.get("outgoing")?)?];
+            }
         }
         it.halves.dedup();
         if !it.servers.contains(&server) {

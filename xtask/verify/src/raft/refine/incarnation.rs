@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use synod_transport::trace::{Line, Value as Seen};
 
-use super::error::{RunError, unfit};
-use super::message::{Message, pair};
+use super::message::Message;
 use super::state::{Image, Memory, Server};
+use crate::refine::RunError;
+use crate::refine::lines::{number, pair, unfit};
 
 /// The state of a server as its lines describe it.
-#[derive(Clone, Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Incarnation {
     pub(super) memory: Memory,
     /// Images with the number of the write that made them. The first is durable as far as the server knows.
@@ -37,15 +38,7 @@ pub(super) struct Sent {
 impl Incarnation {
     /// A server starts from this image.
     pub(super) fn start(image: Image) -> Self {
-        let memory = Memory::fresh(&image);
-        Self {
-            memory,
-            images: VecDeque::from([(0, image)]),
-            seals: VecDeque::new(),
-            shared_before_purge: BTreeMap::new(),
-            survived: 0,
-            tail_lost: false,
-        }
+        Self { memory: Memory::fresh(&image), images: VecDeque::from([(0, image)]), ..Self::default() }
     }
 
     /// The server as the specification has it.
@@ -121,18 +114,12 @@ impl Incarnation {
         }
         for line in effects {
             match line.event.as_str() {
-                "Write" => {
-                    let written = self.write(line)?;
-                    self.images.push_back(written);
-                }
-                "Seal" => {
-                    let number = |name: &str| line.get(name).and_then(Seen::as_number);
-                    let seal = number("seal").zip(number("after")).zip(Message::of_line(line));
-                    let Some(((seal, after), message)) = seal else {
-                        return Err(unfit(line, "the seal lacks a field"));
-                    };
-                    self.seals.push_back((seal, after, message));
-                }
+                "Write" => self.images.push_back((number(line, "id")?, self.written(line)?)),
+                "Seal" => self.seals.push_back((
+                    number(line, "seal")?,
+                    number(line, "after")?,
+                    Message::of_line(line)?,
+                )),
                 event if event.starts_with("Send") => self.send(line, &mut out)?,
                 _ => {}
             }
@@ -145,9 +132,7 @@ impl Incarnation {
     }
 
     fn send(&mut self, line: &Line, out: &mut Sent) -> Result<(), RunError> {
-        let Some(message) = Message::of_line(line) else {
-            return Err(unfit(line, "this is not a message of Raft"));
-        };
+        let message = Message::of_line(line)?;
         let Some(seal) = line.get("seal").and_then(Seen::as_number) else {
             out.at_once.push(message);
             return Ok(());
@@ -160,11 +145,10 @@ impl Incarnation {
         Ok(())
     }
 
-    /// Returns the number of a write and the image after it.
-    fn write(&self, line: &Line) -> Result<(u64, Image), RunError> {
-        let number = |name: &str| line.get(name).and_then(Seen::as_number);
+    /// Returns the image after a write.
+    fn written(&self, line: &Line) -> Result<Image, RunError> {
         let mut image = self.images.back().map(|(_, image)| image.clone()).unwrap_or_default();
-        if let Some(from) = number("truncate_from") {
+        if let Some(from) = line.get("truncate_from").and_then(Seen::as_number) {
             image.log = image.log.front(from.saturating_sub(1));
         }
         if let Some(append) = line.get("append") {
@@ -189,8 +173,7 @@ impl Incarnation {
             };
             (image.term, image.vote) = (term, vote);
         }
-        let Some(id) = number("id") else { return Err(unfit(line, "the write has no number")) };
-        Ok((id, image))
+        Ok(image)
     }
 }
 

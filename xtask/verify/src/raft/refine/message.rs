@@ -1,6 +1,7 @@
 //! Messages, translated from what the code shows to what the specification calls them.
 
-use crate::refine::number;
+use crate::refine::lines::{pair, unfit};
+use crate::refine::{RunError, number};
 use synod_transport::trace::{Line, Value as Seen};
 use tla_eval::Value;
 
@@ -68,10 +69,13 @@ impl Message {
     }
 
     /// Reads the message that a line sends, seals or receives.
-    pub(super) fn of_line(line: &Line) -> Option<Self> {
-        let (node, peer) = (line.node, line.peer?);
-        let (from, to) = if line.event.starts_with("Receive") { (peer, node) } else { (node, peer) };
-        Self::read(from, to, line.message.as_ref()?)
+    pub(super) fn of_line(line: &Line) -> Result<Self, RunError> {
+        let read = line.peer.zip(line.message.as_ref()).and_then(|(peer, message)| {
+            let (from, to) =
+                if line.event.starts_with("Receive") { (peer, line.node) } else { (line.node, peer) };
+            Self::read(from, to, message)
+        });
+        read.ok_or_else(|| unfit(line, "this is not a message of Raft"))
     }
 
     /// Whether this append is a piece of another one. Hosts split appends that are too long for a frame.
@@ -171,13 +175,5 @@ impl Field {
             Self::Position(term, index) => Value::Seq(vec![number(*term), number(*index)]),
             Self::Entries(runs) => Log::new(runs.iter().copied()).to_value(led),
         }
-    }
-}
-
-/// Reads a position or a run: a list of two numbers.
-pub(super) fn pair(value: &Seen) -> Option<(u64, u64)> {
-    match value.as_list()? {
-        [first, second] => Some((first.as_number()?, second.as_number()?)),
-        _ => None,
     }
 }

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::refine::{bag, function, number, record};
+use crate::refine::lines::{numbers, pair};
+use crate::refine::{bag, function, named, number, record, set};
 use synod_transport::trace::Value as Seen;
 use tla_eval::Value;
 
 use super::log::Log;
-use super::message::{Message, pair};
+use super::message::Message;
 
 /// What a server holds in memory: an element of `node` in `Raft.tla`.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Memory {
     pub(super) role: String,
     pub(super) term: u64,
@@ -60,49 +61,17 @@ pub(super) struct State {
 }
 
 /// The action that a step is, as the variable `hint` of `RaftStep.tla` names it.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Hint {
-    Campaign {
-        server: u64,
-    },
-    Propose {
-        server: u64,
-    },
-    ProposeMany {
-        server: u64,
-        count: u64,
-    },
-    Interval {
-        server: u64,
-    },
-    /// `at` is the term and index of the last entry in the snapshot.
-    StoreSnapshot {
-        server: u64,
-        at: (u64, u64),
-    },
-    Persist {
-        server: u64,
-        count: u64,
-    },
-    Crash {
-        server: u64,
-        count: u64,
-    },
-    Quiet {
-        server: u64,
-    },
-    Resign {
-        server: u64,
-    },
-    Receive {
-        message: Message,
-    },
-    Duplicate {
-        message: Message,
-    },
-    Ignore {
-        message: Message,
-    },
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Hint {
+    pub(super) action: &'static str,
+    /// The server that takes the step.
+    pub(super) server: u64,
+    /// For `ProposeMany`, `Persist` and `Crash`.
+    pub(super) count: u64,
+    /// For `StoreSnapshot`: the term and index of the last entry in the snapshot.
+    pub(super) at: Option<(u64, u64)>,
+    /// For `Receive`, `Duplicate` and `Ignore`.
+    pub(super) message: Option<Message>,
 }
 
 /// A step.
@@ -116,7 +85,7 @@ pub(super) struct Step {
 impl Step {
     /// Leaves out the other servers, unless the step changes them.
     pub(super) fn alone(&self) -> Self {
-        let server = self.hint.server();
+        let server = self.hint.server;
         let is_changed = |id: &u64| self.before.servers.get(id) != self.after.servers.get(id);
         let mut step = self.clone();
         for state in [&mut step.before, &mut step.after] {
@@ -136,17 +105,16 @@ impl Memory {
     /// also needs what a leader knows about the messages it has sent.
     pub(super) fn read(seen: &Seen, exact: bool) -> Option<Self> {
         let number = |name| seen.get(name)?.as_number();
-        let list = |name| seen.get(name)?.as_list();
-        let ids = |name| list(name)?.iter().map(Seen::as_number).collect::<Option<Vec<u64>>>();
+        let ids = |name| numbers(seen.get(name)?);
         let members = ids("members")?;
         let (base, runs) = (base(seen)?, seen.get("log")?.get("runs")?.as_list()?);
         let runs = runs.iter().map(pair).collect::<Option<Vec<_>>>()?;
-        let me = (list("flow")?.iter()).position(|flow| flow.as_text() == Some("Self"));
+        let flow = seen.get("flow")?.as_list()?;
+        let me = flow.iter().position(|flow| flow.as_text() == Some("Self"));
         let others = || members.iter().copied().enumerate().filter(|(slot, _)| Some(*slot) != me);
         let by_member = |values: Vec<u64>| -> BTreeMap<u64, u64> {
             others().filter_map(|(slot, id)| Some((id, *values.get(slot)?))).collect()
         };
-        let flow = list("flow")?;
         let flows = others().filter_map(|(slot, id)| Some((id, flow.get(slot)?.as_text()?.to_owned())));
         Some(Self {
             role: seen.get("role")?.as_text()?.to_owned(),
@@ -165,19 +133,8 @@ impl Memory {
 
     /// The memory of a server that has just started from this image.
     pub(super) fn fresh(image: &Image) -> Self {
-        Self {
-            role: "Follower".to_owned(),
-            term: image.term,
-            vote: image.vote,
-            log: image.log.clone(),
-            commit: 0,
-            leader: 0,
-            yes: Vec::new(),
-            no: Vec::new(),
-            matched: BTreeMap::new(),
-            next: BTreeMap::new(),
-            flow: BTreeMap::new(),
-        }
+        let Image { term, vote, log } = image.clone();
+        Self { role: "Follower".to_owned(), term, vote, log, ..Self::default() }
     }
 
     /// The persistent part.
@@ -186,7 +143,6 @@ impl Memory {
     }
 
     fn to_value(&self, servers: &[u64], led: &[u64]) -> Value {
-        let ids = |ids: &[u64]| Value::set(ids.iter().map(|id| number(*id)));
         let counts = |counts: &BTreeMap<u64, u64>| {
             function(servers, |server| number(counts.get(&server).copied().unwrap_or(0)))
         };
@@ -199,8 +155,8 @@ impl Memory {
             ("log", self.log.to_value(led)),
             ("commit", number(self.commit)),
             ("leader", number(self.leader)),
-            ("yes", ids(&self.yes)),
-            ("no", ids(&self.no)),
+            ("yes", set(&self.yes)),
+            ("no", set(&self.no)),
             ("match", counts(&self.matched)),
             ("next", counts(&self.next)),
             ("flow", flow),
@@ -229,7 +185,7 @@ impl Server {
 }
 
 impl State {
-    pub(super) fn to_values(&self, servers: &[u64]) -> BTreeMap<String, Value> {
+    pub(super) fn to_values(&self, servers: &[u64], hint: &Hint) -> BTreeMap<String, Value> {
         let blank = Server::start(Image::default());
         let of = |server| self.servers.get(&server).unwrap_or(&blank);
         let node = function(servers, |server| of(server).memory.to_value(servers, &self.led));
@@ -249,7 +205,7 @@ impl State {
             ("intervals", intervals),
         ]);
         let led = Value::Seq(self.led.iter().map(|server| number(*server)).collect());
-        [
+        named([
             ("node", node),
             ("disk", disk),
             ("sealed", sealed),
@@ -257,10 +213,8 @@ impl State {
             ("spent", spent),
             ("decided", self.decided.to_value(&self.led)),
             ("led", led),
-        ]
-        .into_iter()
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect()
+            ("hint", hint.to_value(&self.led)),
+        ])
     }
 
     /// Shows one server, its disk and the network.
@@ -276,84 +230,30 @@ impl State {
 }
 
 impl Hint {
-    /// The name of the action.
-    pub(super) const fn action(&self) -> &'static str {
-        match self {
-            Self::Campaign { .. } => "Campaign",
-            Self::Propose { .. } => "Propose",
-            Self::ProposeMany { .. } => "ProposeMany",
-            Self::Interval { .. } => "Interval",
-            Self::StoreSnapshot { .. } => "StoreSnapshot",
-            Self::Persist { .. } => "Persist",
-            Self::Crash { .. } => "Crash",
-            Self::Quiet { .. } => "Quiet",
-            Self::Resign { .. } => "Resign",
-            Self::Receive { .. } => "Receive",
-            Self::Duplicate { .. } => "Duplicate",
-            Self::Ignore { .. } => "Ignore",
-        }
+    /// An action that needs nothing but its server.
+    pub(super) fn new(action: &'static str, server: u64) -> Self {
+        Self { action, server, ..Self::default() }
     }
 
-    /// The server that takes the step.
-    pub(super) const fn server(&self) -> u64 {
-        match self {
-            Self::Campaign { server }
-            | Self::Propose { server }
-            | Self::ProposeMany { server, .. }
-            | Self::Interval { server }
-            | Self::StoreSnapshot { server, .. }
-            | Self::Persist { server, .. }
-            | Self::Crash { server, .. }
-            | Self::Quiet { server }
-            | Self::Resign { server } => *server,
-            Self::Receive { message } | Self::Duplicate { message } | Self::Ignore { message } => message.to,
-        }
-    }
-
-    /// The index where a snapshot ends, which a window of the log must include.
-    pub(super) const fn lowest(&self) -> Option<u64> {
-        match self {
-            Self::StoreSnapshot { at: (_, index), .. } => Some(*index),
-            _ => None,
-        }
+    /// An action of the receiver of a message.
+    pub(super) fn on(action: &'static str, message: &Message) -> Self {
+        Self { message: Some(message.clone()), ..Self::new(action, message.to) }
     }
 
     /// Lowers all indexes.
     pub(super) fn lowered(&self, by: u64) -> Self {
-        match self {
-            Self::Receive { message } => Self::Receive { message: message.lowered(by) },
-            Self::Duplicate { message } => Self::Duplicate { message: message.lowered(by) },
-            Self::Ignore { message } => Self::Ignore { message: message.lowered(by) },
-            Self::StoreSnapshot { server, at: (term, index) } => {
-                Self::StoreSnapshot { server: *server, at: (*term, index.saturating_sub(by)) }
-            }
-            other => other.clone(),
-        }
+        let at = self.at.map(|(term, index)| (term, index.saturating_sub(by)));
+        Self { at, message: self.message.as_ref().map(|message| message.lowered(by)), ..*self }
     }
 
-    pub(super) fn to_value(&self, led: &[u64]) -> Value {
-        let count = match self {
-            Self::ProposeMany { count, .. } | Self::Persist { count, .. } | Self::Crash { count, .. } => {
-                *count
-            }
-            _ => 0,
-        };
-        let message = match self {
-            Self::Receive { message } | Self::Duplicate { message } | Self::Ignore { message } => {
-                message.to_value(led)
-            }
-            _ => Value::record([]),
-        };
-        let at = match self {
-            Self::StoreSnapshot { at: (term, index), .. } => (*term, *index),
-            _ => (0, 0),
-        };
+    fn to_value(&self, led: &[u64]) -> Value {
+        let (term, index) = self.at.unwrap_or_default();
         record([
-            ("at", Value::Seq(vec![number(at.0), number(at.1)])),
-            ("action", Value::string(self.action())),
-            ("server", number(self.server())),
-            ("count", number(count)),
-            ("message", message),
+            ("at", Value::Seq(vec![number(term), number(index)])),
+            ("action", Value::string(self.action)),
+            ("server", number(self.server)),
+            ("count", number(self.count)),
+            ("message", self.message.as_ref().map_or_else(|| record([]), |message| message.to_value(led))),
         ])
     }
 }

@@ -11,18 +11,18 @@ use synod_sim::SharedBuffer;
 use synod_transport::trace::{Line, LineGroup, Value as Seen, groups, read};
 
 use super::electorate::Electorate;
-use super::error::{RunError, TraceError, unfit};
 use super::incarnation::{Incarnation, Sent};
-use super::message::{Message, pair};
-use super::spec::{Constants, Module, StepChecker};
+use super::message::Message;
+use super::spec::StepChecker;
 use super::state::{Hint, Image, Memory, Server, State, Step, base};
 use super::window::narrowed;
 use crate::raft::fault::Fault;
-use crate::raft::setup::Plant;
+use crate::raft::registry::Plant;
 use crate::raft::simulation::simulate_traced;
+use crate::refine::lines::{check_failure, pair, unfit};
+use crate::refine::{Module, RunError, TraceError};
 
 /// Follows one run: the trace of a simulation, or the traces of one process after another.
-#[derive(Debug)]
 struct Run<'m> {
     module: &'m Module,
     /// By the members that a server counts, and with or without pre-votes.
@@ -81,16 +81,15 @@ impl<'m> Run<'m> {
     /// A server starts, for the first time or from what a crash has left.
     fn start(&mut self, line: &Line) -> Result<(), RunError> {
         let node = line.node;
-        let state = line.state.as_ref().and_then(|state| Memory::read(state, false));
-        let Some(found) = state else { return Err(unfit(line, "this is not a state of Raft")) };
+        let found = memory(line)?;
         let electorate = electorate(line)?;
         self.electorates.insert(node, electorate.clone());
-        let (image, server) = (found.image(), Incarnation::start(found.image()));
+        let image = found.image();
         let base = line.state.as_ref().and_then(base).unwrap_or_default();
-        if (Memory { commit: base.1, ..server.memory.clone() }) != found {
+        if (Memory { commit: base.1, ..Memory::fresh(&image) }) != found {
             return Err(unfit(line, "the server starts with more than its disk holds"));
         }
-        let mut started = server.clone();
+        let mut started = Incarnation::start(image.clone());
         started.memory = found;
         let Some(mut before) = self.servers.insert(node, started) else {
             let known = image == Image::default() || self.sent.is_none();
@@ -118,9 +117,9 @@ impl<'m> Run<'m> {
             decided: decided.clone(),
             ..State::default()
         };
-        let (before, after) =
-            (state(before.server(), 0), state(Incarnation::start(left.clone()).server(), 1));
-        self.check(line, &Step { hint: Hint::Crash { server: node, count }, before, after }, &[], electorate)
+        let (before, after) = (state(before.server(), 0), state(Server::start(left.clone()), 1));
+        let hint = Hint { count, ..Hint::new("Crash", node) };
+        self.check(line, &Step { hint, before, after }, electorate)
     }
 
     fn step(&mut self, input: &Line, effects: &[Line], end: &Line) -> Result<(), RunError> {
@@ -131,19 +130,10 @@ impl<'m> Run<'m> {
             return Err(unfit(input, "the server has not started"));
         };
         if end.event == "Failed" {
-            // A disk error just ends the incarnation. A broken invariant is a bug.
-            let error = end.get("error").and_then(Seen::as_text).unwrap_or("nothing");
-            return if error.starts_with("invariant broken") { Err(unfit(end, error)) } else { Ok(()) };
+            return check_failure(end);
         }
-        let Some(after) = end.state.as_ref().and_then(|state| Memory::read(state, false)) else {
-            return Err(unfit(end, "this is not a state of Raft"));
-        };
-        let received = match input.event.starts_with("Receive") {
-            true => {
-                Some(Message::of_line(input).ok_or_else(|| unfit(input, "this is not a message of Raft"))?)
-            }
-            false => None,
-        };
+        let after = memory(end)?;
+        let received = input.event.starts_with("Receive").then(|| Message::of_line(input)).transpose()?;
         let Moved { states: [first, middle, second], sent: out, everything, durable } =
             moved(server, input, effects, (end, after))?;
         let sent: Vec<Message> = out.opened.iter().cloned().chain(out.at_once).collect();
@@ -157,31 +147,16 @@ impl<'m> Run<'m> {
         let received =
             received.map(|message| if is_counted(&message) { message } else { message.without_vote() });
         self.one_leader(end, &second.memory)?;
-        let named: Vec<&Message> = received.iter().chain(&sent).collect();
         let next = self::electorate(end)?;
-        let received_net: Vec<Message> = received.iter().cloned().collect();
         let hint = hint(input, effects, received.as_ref(), [&first.memory, &second.memory], durable);
-        if next != electorate
-            && has_grown(&first.memory, &second.memory)
-            && !matches!(hint, Hint::ProposeMany { .. })
-        {
+        let (received, is_proposal) = (received.as_slice(), hint.action == "ProposeMany");
+        if next != electorate && has_grown(&first.memory, &second.memory) && !is_proposal {
             // The leader reacted to an answer or a receipt, and then went on with a change of the members.
-            let change = Hint::ProposeMany { server: node, count: 1 };
-            self.check_change(
-                input,
-                [hint, change],
-                [first, middle, second],
-                [received_net, out.opened, sent.clone()],
-                [electorate, next.clone()],
-            )?;
+            let messages = [received, &out.opened, &sent];
+            self.check_change(input, &hint, [first, middle, second], messages, [&electorate, &next])?;
         } else {
-            let counted = if matches!(hint, Hint::ProposeMany { .. }) { next.clone() } else { electorate };
-            let step = Step {
-                hint,
-                before: state(node, &first, &first.memory, received_net),
-                after: state(node, &second, newer(&first.memory, &second.memory), sent.clone()),
-            };
-            self.check(input, &step, &named, counted)?;
+            let counted = if is_proposal { next.clone() } else { electorate };
+            self.check(input, &step_of(hint, [&first, &second], [received, &sent]), counted)?;
         }
         self.electorates.insert(node, next);
         self.note_sent(everything);
@@ -193,12 +168,11 @@ impl<'m> Run<'m> {
     fn check_change(
         &mut self,
         line: &Line,
-        [first_hint, second_hint]: [Hint; 2],
+        hint: &Hint,
         [first, mut middle, last]: [Server; 3],
-        [received, opened, sent]: [Vec<Message>; 3],
-        [electorate, next]: [Electorate; 2],
+        [received, opened, sent]: [&[Message]; 3],
+        [electorate, next]: [&Electorate; 2],
     ) -> Result<(), RunError> {
-        let node = line.node;
         let (log, matched) = (first.memory.log.clone(), last.memory.matched.clone());
         let mut commits: BTreeSet<u64> =
             matched.values().copied().chain([last.memory.commit, log.len()]).collect();
@@ -210,19 +184,11 @@ impl<'m> Run<'m> {
         for commit in commits.into_iter().rev() {
             middle.memory =
                 Memory { log: log.clone(), commit, matched: known.clone(), ..last.memory.clone() };
-            let steps = [
-                (first_hint.clone(), [&first, &middle], [&received, &opened], &electorate),
-                (second_hint.clone(), [&middle, &last], [&opened, &sent], &next),
-            ];
-            outcome = steps.into_iter().try_for_each(|(hint, [before, after], [arrived, left], counted)| {
-                let named: Vec<&Message> = arrived.iter().chain(left).collect();
-                let step = Step {
-                    hint,
-                    before: state(node, before, &before.memory, arrived.clone()),
-                    after: state(node, after, newer(&before.memory, &after.memory), left.clone()),
-                };
-                self.check(line, &step, &named, counted.clone())
-            });
+            let reaction = step_of(hint.clone(), [&first, &middle], [received, opened]);
+            let proposal = Hint { count: 1, ..Hint::new("ProposeMany", line.node) };
+            let change = step_of(proposal, [&middle, &last], [opened, sent]);
+            outcome = self.check(line, &reaction, electorate.clone());
+            outcome = outcome.and_then(|()| self.check(line, &change, next.clone()));
             if outcome.is_ok() {
                 break;
             }
@@ -230,16 +196,10 @@ impl<'m> Run<'m> {
         outcome
     }
 
-    fn check(
-        &mut self,
-        line: &Line,
-        step: &Step,
-        named: &[&Message],
-        electorate: Electorate,
-    ) -> Result<(), RunError> {
-        if let (Hint::Campaign { server }, None) = (&step.hint, self.pre_votes) {
-            let role = step.after.servers.get(server).map(|server| server.memory.role.as_str());
-            let has_asked = named.iter().any(|message| message.kind == "PreVote");
+    fn check(&mut self, line: &Line, step: &Step, electorate: Electorate) -> Result<(), RunError> {
+        if step.hint.action == "Campaign" && self.pre_votes.is_none() {
+            let role = step.after.servers.get(&step.hint.server).map(|server| server.memory.role.as_str());
+            let has_asked = step.after.net.iter().any(|message| message.kind == "PreVote");
             // A server that is alone wins the pre-vote at once.
             self.pre_votes =
                 (electorate.servers.len() > 1).then_some(has_asked || role == Some("PreCandidate"));
@@ -248,17 +208,13 @@ impl<'m> Run<'m> {
         let checker = match self.checkers.entry((electorate, pre_votes)) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let constants = Constants { electorate: new.key().0.clone(), pre_votes, exact: None };
-                new.insert(self.module.with(&constants)?)
+                let checker = StepChecker::new(self.module, &new.key().0, pre_votes, None)?;
+                new.insert(checker)
             }
         };
         self.steps += 1;
-        match checker.check(&narrowed(step, named))? {
-            None => Ok(()),
-            Some(refusal) => {
-                Err(RunError::Refused { at: line.at, number: self.steps, refusal: Box::new(refusal) })
-            }
-        }
+        let Some(refusal) = checker.check(&narrowed(step))? else { return Ok(()) };
+        Err(RunError::Refused { at: line.at, number: self.steps, refusal: Box::new(refusal) })
     }
 
     fn note_sent(&mut self, sent: Vec<Message>) {
@@ -306,6 +262,19 @@ pub fn simulated(module: &Module, seed: u64, nodes: u64, plant: Option<Fault>) -
     simulate_traced(seed, nodes, plant.map(Plant::Core), Box::new(trace.clone()))
         .map_err(TraceError::Write)?;
     validate_simulation(module, trace.take().as_slice())
+}
+
+/// Simulates a cluster with this fault and compares its trace with the specification. Returns the reason if a step is not
+/// allowed.
+///
+/// # Errors
+/// When the trace or the specification cannot be read.
+pub fn rejected(module: &Module, fault: Fault, seed: u64) -> Result<Option<String>, TraceError> {
+    match simulated(module, seed, if seed % 2 == 0 { 3 } else { 5 }, Some(fault)) {
+        Ok(_) => Ok(None),
+        Err(TraceError::Run(error)) if !matches!(error, RunError::Spec(_)) => Ok(Some(error.to_string())),
+        Err(error) => Err(error),
+    }
 }
 
 /// Checks every step in the traces of one cluster's processes, one after another. A process that was killed may have
@@ -387,18 +356,26 @@ fn electorate(line: &Line) -> Result<Electorate, RunError> {
     known.ok_or_else(|| unfit(line, "the state has no members"))
 }
 
-fn state(node: u64, server: &Server, knows: &Memory, net: Vec<Message>) -> State {
-    State {
-        servers: BTreeMap::from([(node, server.clone())]),
-        net,
-        decided: knows.log.front(knows.commit),
-        ..State::default()
-    }
+/// What a server holds in memory after a line.
+fn memory(line: &Line) -> Result<Memory, RunError> {
+    let known = line.state.as_ref().and_then(|state| Memory::read(state, false));
+    known.ok_or_else(|| unfit(line, "this is not a state of Raft"))
 }
 
-/// The one that knows more committed entries.
-fn newer<'a>(before: &'a Memory, after: &'a Memory) -> &'a Memory {
-    if after.commit > before.commit { after } else { before }
+/// The step of a server that receives and sends these messages.
+fn step_of(hint: Hint, [before, after]: [&Server; 2], [received, sent]: [&[Message]; 2]) -> Step {
+    let state = |server: &Server, knows: &Memory, net: &[Message]| State {
+        servers: BTreeMap::from([(hint.server, server.clone())]),
+        net: net.to_vec(),
+        decided: knows.log.front(knows.commit),
+        ..State::default()
+    };
+    let knows_more = if after.memory.commit > before.memory.commit { after } else { before };
+    Step {
+        before: state(before, &before.memory, received),
+        after: state(after, &knows_more.memory, sent),
+        hint,
+    }
 }
 
 /// Whether a leader has appended something.
@@ -414,30 +391,31 @@ fn hint(
     [before, after]: [&Memory; 2],
     durable: u64,
 ) -> Hint {
-    let server = input.node;
+    let action = |name| Hint::new(name, input.node);
     let silent = !effects.iter().any(|line| line.event.starts_with("Send") || line.event == "Seal");
     let proposed = after.log.len().saturating_sub(before.log.len());
     match (input.event.as_str(), received) {
         (_, Some(message))
             if message.kind == "Vote" && message.term() > before.term && before == after && silent =>
         {
-            Hint::Ignore { message: message.clone() }
+            Hint::on("Ignore", message)
         }
-        (_, Some(message)) => Hint::Receive { message: message.clone() },
-        ("Snapshot", _) if input.get("stored") == input.get("len") => {
-            Hint::StoreSnapshot { server, at: input.get("through").and_then(pair).unwrap_or_default() }
-        }
-        ("Persisted", _) => Hint::Persist { server, count: durable },
+        (_, Some(message)) => Hint::on("Receive", message),
+        ("Snapshot", _) if input.get("stored") == input.get("len") => Hint {
+            at: Some(input.get("through").and_then(pair).unwrap_or_default()),
+            ..action("StoreSnapshot")
+        },
+        ("Persisted", _) => Hint { count: durable, ..action("Persist") },
         ("Propose" | "Wake" | "Command", _) if has_grown(before, after) => {
-            Hint::ProposeMany { server, count: proposed }
+            Hint { count: proposed, ..action("ProposeMany") }
         }
-        ("Wake", _) if before.role == "Leader" && after.role != "Leader" => Hint::Resign { server },
+        ("Wake", _) if before.role == "Leader" && after.role != "Leader" => action("Resign"),
         ("Wake" | "Command", _) if silent && *after == Memory { leader: 0, ..before.clone() } => {
-            Hint::Quiet { server }
+            action("Quiet")
         }
         ("Wake" | "Command", _) if before.role != "Leader" && (!silent || before != after) => {
-            Hint::Campaign { server }
+            action("Campaign")
         }
-        _ => Hint::Quiet { server },
+        _ => action("Quiet"),
     }
 }

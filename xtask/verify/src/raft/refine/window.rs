@@ -8,8 +8,8 @@ use super::state::{Image, Memory, Server, State, Step};
 ///
 /// This is correct because the specification only compares indexes, and reads entries only from the lowest index that
 /// the step names. An index below the window becomes zero, which means "nothing", both before and after the step.
-pub(super) fn narrowed(step: &Step, messages: &[&Message]) -> Step {
-    let by = lowest(step, messages).saturating_sub(2);
+pub(super) fn narrowed(step: &Step) -> Step {
+    let by = lowest(step).saturating_sub(2);
     if by == 0 {
         return step.clone();
     }
@@ -21,15 +21,16 @@ pub(super) fn narrowed(step: &Step, messages: &[&Message]) -> Step {
 }
 
 /// Returns the lowest index that matters.
-fn lowest(step: &Step, messages: &[&Message]) -> u64 {
+fn lowest(step: &Step) -> u64 {
     let servers = || step.before.servers.values().chain(step.after.servers.values());
     let Some(first) = servers().next().map(|server| &server.memory.log) else { return 0 };
     let logs =
         servers().flat_map(|server| server.images.iter().map(|image| &image.log).chain([&server.memory.log]));
     let shared = logs.map(|log| log.shared(first));
     let commits = servers().map(|server| server.memory.commit).filter(|commit| *commit > 0);
-    let named = messages.iter().filter_map(|message| message.lowest());
-    shared.chain(commits).chain(named).chain(step.hint.lowest()).min().unwrap_or(0)
+    let named = step.before.net.iter().chain(&step.after.net).filter_map(Message::lowest);
+    let snapshot = step.hint.at.map(|(_, index)| index);
+    shared.chain(commits).chain(named).chain(snapshot).min().unwrap_or(0)
 }
 
 fn lower_state(state: &State, by: u64) -> State {

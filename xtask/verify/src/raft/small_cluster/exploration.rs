@@ -1,8 +1,9 @@
 //! Runs an exploration.
 
+use anyhow::Result;
 use synod_raft::Config;
-use synod_sim::explorer::cluster::{self, Action, BoundsError, State, Tables, Violation};
-use synod_sim::explorer::{ExploreError, Explorer, Path, Progress, Report};
+use synod_sim::explorer::cluster::{self, Action, BoundsError, State, Violation};
+use synod_sim::explorer::{Explorer, Path, Progress, Report};
 use synod_transport::ids::NodeId;
 use synod_transport::store::LogSummary;
 
@@ -39,36 +40,20 @@ impl Explored {
         self.cluster.coverage().filter(|(_, seen)| !seen).map(|(name, _)| name).collect()
     }
 
-    /// The numbers of different nodes, messages and pasts.
-    pub fn tables(&self) -> Tables {
-        self.cluster.tables()
+    /// The number of steps of the counterexample, and the property that it violates.
+    pub fn found(&self) -> Option<(usize, Violation)> {
+        Some((self.counterexample()?.steps.len(), self.broken()?))
     }
 }
 
-/// Why an exploration could not run.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum Failure {
-    /// The bounds are invalid.
-    #[error(transparent)]
-    Bounds(#[from] BoundsError),
-    /// The explorer failed.
-    #[error(transparent)]
-    Explore(#[from] ExploreError),
-}
-
 /// The name of all properties of [`Figure3`] together in a report.
-pub const SAFETY: &str = "figure 3";
+pub(super) const SAFETY: &str = "figure 3";
 
 /// Visits all states within the bounds of the setup. Stops at the first violation.
 ///
 /// # Errors
 /// When the bounds are invalid or the explorer fails.
-pub fn explore(
-    setup: &Setup,
-    threads: usize,
-    progress: impl Fn(&Progress) + Sync,
-) -> Result<Explored, Failure> {
+pub fn explore(setup: &Setup, threads: usize, progress: impl Fn(&Progress) + Sync) -> Result<Explored> {
     let cluster = cluster(setup)?;
     let report = {
         let explorer = Explorer::new(&cluster)

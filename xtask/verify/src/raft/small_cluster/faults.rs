@@ -3,53 +3,8 @@
 use synod_sim::explorer::cluster::Bounds;
 use synod_transport::quorum::NodeSet;
 
-use super::exploration::{Explored, Failure, explore};
 use super::setup::{SMALL, Setup};
 use crate::raft::fault::Fault;
-
-/// A planted fault that was found.
-#[derive(Debug)]
-pub struct Found {
-    /// The number of steps of the shortest counterexample.
-    pub length: usize,
-    /// The number of states visited before it was found.
-    pub states: u64,
-    /// Wall time.
-    pub seconds: f64,
-    /// The violated property.
-    pub invariant: &'static str,
-    /// How it is violated.
-    pub text: String,
-    /// The exploration, which contains the counterexample.
-    pub explored: Explored,
-}
-
-/// Plants the fault in its own setup. `None` if nothing is violated.
-///
-/// # Errors
-/// When the exploration fails.
-pub fn find(fault: Fault, threads: usize) -> Result<Option<Found>, Failure> {
-    find_in(&setup_for(fault), fault, threads)
-}
-
-/// The same in another setup.
-///
-/// # Errors
-/// When the exploration fails.
-pub fn find_in(setup: &Setup, fault: Fault, threads: usize) -> Result<Option<Found>, Failure> {
-    let explored = explore(&setup.with(Some(fault)), threads, |_| {})?;
-    let Some(violation) = explored.broken() else { return Ok(None) };
-    let length = explored.counterexample().map_or(0, |path| path.steps.len());
-    let (states, seconds) = (explored.report.states, explored.report.seconds);
-    Ok(Some(Found {
-        length,
-        states,
-        seconds,
-        invariant: violation.invariant,
-        text: violation.text,
-        explored,
-    }))
-}
 
 /// The smallest bounds in which most faults are found: two terms, and one message at a time.
 const LEAST: Bounds = Bounds { max_log: 4, proposals: 0, crashes: 0, ..SMALL };

@@ -7,7 +7,7 @@ use synod_sim::explorer::{Explorer, Progress, Report};
 use synod_transport::ids::NodeId;
 use synod_transport::machine::Machine as _;
 
-use super::exploration::{Failure, SAFETY};
+use super::exploration::SAFETY;
 use super::figure3::Figure3;
 use crate::raft::fault::Fault;
 use crate::raft::managed::Managed;
@@ -29,7 +29,7 @@ pub fn explore_members(
     fault: Option<Fault>,
     threads: usize,
     progress: impl Fn(&Progress) + Sync,
-) -> Result<(Report<State, Action>, Option<String>), Failure> {
+) -> anyhow::Result<(Report<State, Action>, Option<String>)> {
     let start = move |id: NodeId, stored: &_| {
         let history = first_members(&[1, 2].map(NodeId::new), id)?;
         node::start(explored_config(id), history, stored, fault).map_err(|error| error.to_string())

@@ -5,29 +5,19 @@ use synod_verify::raft::managed::EVENTS;
 use synod_verify::raft::registry::Plant;
 use synod_verify::raft::{CHURN, Fault, MANAGED, churn, simulate};
 
+use super::simulation::assert_all_occur;
+
 /// `cargo xtask sim raft --seeds N` runs more.
 const SEEDS: u64 = 300;
 
 #[test]
 fn members_change_while_clients_and_faults_go_on() {
-    let mut unseen: Vec<&str> = ALWAYS.iter().chain(EVENTS).copied().collect();
-    for seed in 0..SEEDS {
-        let (outcome, coverage) = simulate(seed, MANAGED, None);
-        assert_eq!(outcome.violation, None);
-        unseen.retain(|event| !coverage.saw(event));
-    }
-    assert!(unseen.is_empty(), "{unseen:?}");
+    assert_all_occur(&[ALWAYS, EVENTS].concat(), SEEDS, &[MANAGED]);
 }
 
 #[test]
 fn voters_change_all_the_time_while_links_are_delayed() {
-    let mut unseen = churn::EVENTS.to_vec();
-    for seed in 0..60 {
-        let (outcome, coverage) = simulate(seed, CHURN, None);
-        assert_eq!(outcome.violation, None);
-        unseen.retain(|event| !coverage.saw(event));
-    }
-    assert!(unseen.is_empty(), "{unseen:?}");
+    assert_all_occur(churn::EVENTS, 60, &[CHURN]);
 }
 
 /// So the second tier doesn't depend on a lucky seed.

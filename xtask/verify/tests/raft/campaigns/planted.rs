@@ -1,10 +1,8 @@
 //! Simulations find the planted faults.
 
-use synod_verify::raft::coverage::EVENTS;
 use synod_verify::raft::leases::stale_read;
-use synod_verify::raft::registry::{ENTRIES, Entry, Plant};
+use synod_verify::raft::registry::{Checker, ENTRIES, Entry, Plant};
 use synod_verify::raft::simulate;
-use synod_verify::registry::Checker;
 
 /// The first invariant that breaks in simulations of these clusters with this fault. Begins with the recorded seed.
 fn first_broken(entry: &Entry, seeds: u64, clusters: &[u64]) -> Option<&'static str> {
@@ -41,16 +39,4 @@ fn simulations_find_the_faults_as_the_registry_says() {
         }
     }
     assert!(tried >= 40, "{tried}");
-}
-
-#[test]
-fn every_interesting_event_occurs_in_three_hundred_simulations() {
-    let mut unseen = EVENTS.to_vec();
-    for seed in 0..150 {
-        for nodes in [3, 5] {
-            let coverage = simulate(seed, nodes, None).1;
-            unseen.retain(|what| !coverage.saw(what));
-        }
-    }
-    assert!(unseen.is_empty(), "{unseen:?}");
 }

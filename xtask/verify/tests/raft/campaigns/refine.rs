@@ -1,10 +1,10 @@
 //! The code reaches the same states as its specification and takes only allowed steps. Faulty code does not pass.
 
-use synod_verify::raft::refine::{Module, RunError, TraceError, edges, expected_states, setup_of, simulated};
-use synod_verify::raft::registry::{self, Plant};
+use synod_verify::raft::refine::{edges, expected_states, setup_of, simulated, specification};
+use synod_verify::raft::registry::{self, Checker, Plant};
 use synod_verify::raft::small_cluster::{Setup, explore};
 use synod_verify::raft::{CHURN, Fault, MANAGED};
-use synod_verify::registry::Checker;
+use synod_verify::refine::{RunError, TraceError};
 
 /// The cfgs of `Raft.tla` that describe an exploration, with the number of states that TLC finds.
 fn cfgs() -> Vec<(String, Setup, u64)> {
@@ -50,7 +50,7 @@ fn a_step_that_is_not_allowed_is_explained() {
 
 #[test]
 fn simulated_runs_are_allowed() {
-    let module = Module::read().unwrap();
+    let module = specification().unwrap();
     // The last two have no pre-vote.
     for seed in [0, 1, 2, 3, 5, 9, 14] {
         match simulated(&module, seed, 3 + 2 * (seed % 2), None) {
@@ -63,7 +63,7 @@ fn simulated_runs_are_allowed() {
 /// These runs also have snapshots, transfers and leases.
 #[test]
 fn simulated_runs_with_changing_members_are_allowed() {
-    let module = Module::read().unwrap();
+    let module = specification().unwrap();
     for seed in 0..6 {
         if let Err(error) = simulated(&module, seed, MANAGED, None) {
             panic!("seed {seed}: {error}");
@@ -74,7 +74,7 @@ fn simulated_runs_with_changing_members_are_allowed() {
 /// The specification rejects the very step in which the code is wrong, long before an invariant is violated.
 #[test]
 fn runs_with_a_planted_fault_are_not_allowed() {
-    let module = Module::read().unwrap();
+    let module = specification().unwrap();
     for fault in [Fault::VoteNotPersisted, Fault::AckBeforeSync, Fault::CommitOlderTerm] {
         let refused = (0..40).find_map(|seed| simulated(&module, seed, 3, Some(fault)).err());
         match refused.unwrap_or_else(|| panic!("{} was accepted", fault.name())) {

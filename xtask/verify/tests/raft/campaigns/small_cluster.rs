@@ -8,7 +8,7 @@ use synod_transport::ids::LogIndex;
 use synod_transport::machine::Role;
 use synod_transport::quorum::NodeSet;
 use synod_transport::trace;
-use synod_verify::raft::small_cluster::{Explored, Setup, cluster, explore, find, find_in, setup_for};
+use synod_verify::raft::small_cluster::{Explored, Setup, cluster, explore, setup_for};
 use synod_verify::raft::{Fault, LogState};
 
 fn visit(setup: &Setup, threads: usize) -> Explored {
@@ -16,6 +16,11 @@ fn visit(setup: &Setup, threads: usize) -> Explored {
     assert_eq!(explored.broken(), None, "{setup:?}");
     assert!(explored.report.holds());
     explored
+}
+
+/// Plants a fault in its own setup.
+fn plant(fault: Fault, threads: usize) -> Explored {
+    explore(&setup_for(fault), threads, |_| {}).unwrap()
 }
 
 /// One term, one crash, and three possible candidates. The model checker of the specification finds the same number of
@@ -41,7 +46,7 @@ fn the_number_of_states_does_not_depend_on_the_number_of_threads() {
     assert_eq!(one.report.states, 6879);
     assert_eq!((one.report.states, one.report.edges), (two.report.states, two.report.edges));
     assert_eq!((one.report.depth, one.report.terminal), (two.report.depth, two.report.terminal));
-    assert_eq!(one.tables(), two.tables());
+    assert_eq!(one.cluster.tables(), two.cluster.tables());
 }
 
 #[test]
@@ -92,14 +97,15 @@ fn without_loss_a_message_waits_for_room_in_the_network() {
 
 #[test]
 fn raft_s01_a_node_votes_twice_if_the_vote_is_not_written() {
-    let found = find(Fault::VoteNotPersisted, 1).unwrap().expect("found");
-    assert_eq!((found.invariant, found.length), ("election safety", 9));
-    let path = found.explored.counterexample().unwrap();
+    let explored = plant(Fault::VoteNotPersisted, 1);
+    let (length, violation) = explored.found().expect("found");
+    assert_eq!((violation.invariant, length), ("election safety", 9));
+    let path = explored.counterexample().unwrap();
     assert!(path.steps.iter().any(|(action, _)| matches!(action.cause, Cause::Crash(_))));
     // Without crashes, no vote is forgotten.
     let setup = setup_for(Fault::VoteNotPersisted);
     let no_crashes = Setup { bounds: Bounds { crashes: 0, ..setup.bounds }, ..setup };
-    assert!(find_in(&no_crashes, Fault::VoteNotPersisted, 1).unwrap().is_none());
+    assert_eq!(explore(&no_crashes, 1, |_| {}).unwrap().broken(), None);
 }
 
 #[test]
@@ -125,8 +131,8 @@ fn the_shortest_counterexamples_have_a_known_length() {
         (Fault::QuorumOffByOne, 6, "committed is durable"),
     ];
     for (fault, length, invariant) in lengths {
-        let found = find(fault, 2).unwrap().unwrap_or_else(|| panic!("{} was not found", fault.name()));
-        assert_eq!((found.length, found.invariant), (length, invariant), "{}", fault.name());
+        let found = plant(fault, 2).found().map(|(length, violation)| (length, violation.invariant));
+        assert_eq!(found, Some((length, invariant)), "{}", fault.name());
     }
 }
 
@@ -140,13 +146,13 @@ fn without_faults_the_same_setups_violate_nothing() {
 
 #[test]
 fn a_counterexample_can_be_described_and_saved() {
-    let found = find(Fault::DenialCountsAsVote, 1).unwrap().expect("found");
-    let path = found.explored.counterexample().unwrap();
-    let text = found.explored.cluster.describe(path);
+    let explored = plant(Fault::DenialCountsAsVote, 1);
+    let path = explored.counterexample().unwrap();
+    let text = explored.cluster.describe(path);
     assert!(text.contains("n1 times out") || text.contains("n2 times out"), "{text}");
     assert!(text.contains("election safety"), "{text}");
     let mut file = Vec::new();
-    found.explored.cluster.write_trace(path, &mut file).unwrap();
+    explored.cluster.write_trace(path, &mut file).unwrap();
     let lines: Vec<_> = trace::read(file.as_slice()).collect::<Result<_, _>>().unwrap();
     let count = |event: &str| lines.iter().filter(|line| line.event == event).count();
     assert_eq!(count("Ready"), path.steps.len());
