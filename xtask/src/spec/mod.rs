@@ -3,7 +3,6 @@
 //! The comments of each `spec/**/*.cfg` say what TLC must find. Any other result is an error. See [`model`].
 
 mod model;
-mod sample;
 mod tlc;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,12 +27,6 @@ pub(crate) struct Args {
     /// Also check the slow models.
     #[arg(long)]
     all: bool,
-    /// Check only a sixteenth of the models. This number decides which.
-    #[arg(long, value_name = "NUMBER")]
-    sample: Option<usize>,
-    /// With --sample: also check all models whose files have changed since this commit.
-    #[arg(long, value_name = "COMMIT", requires = "sample")]
-    changed_since: Option<String>,
     /// Print every counterexample, even the expected ones.
     #[arg(long)]
     show: bool,
@@ -56,19 +49,12 @@ impl Args {
 
 pub(crate) fn run(args: &Args) -> Result<Verdict> {
     let jar = tlc::jar()?;
-    let root = workspace_root()?;
-    let mut models = model::find(&root)?;
+    let mut models = model::find(&workspace_root()?)?;
     models.retain(|model| args.wants(model));
     ensure!(!models.is_empty(), "no model has this name");
     let found = models.len();
     models.retain(|model| !model.slow || args.all || args.config.is_some());
     let slow = found - models.len();
-    let unsampled = models.len();
-    if let Some(number) = args.sample {
-        let changed =
-            args.changed_since.as_deref().map(|commit| sample::changed(&root, commit)).transpose()?;
-        models = sample::choose(models, number, &changed.unwrap_or_default());
-    }
     // The longest come first, so that no core is idle at the end.
     models.sort_by_key(|model| !model.slow);
 
@@ -90,9 +76,6 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     });
     let wrong = wrong.into_inner();
     println!("{} of {} models gave the expected result", models.len() - wrong, models.len());
-    if unsampled > models.len() {
-        println!("{} models were left out by --sample", unsampled - models.len());
-    }
     if slow > 0 {
         println!("{slow} slow models were left out; --all includes them");
     }
