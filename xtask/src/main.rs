@@ -27,81 +27,63 @@ struct Cli {
 #[derive(Subcommand)]
 enum Task {
     /// Run three real nodes, kill and pause some of them, and check every answer that clients got.
-    #[command(disable_help_flag = true)]
     Demo(Forward),
     /// Check the files in docs/deploy, monitoring with a real Prometheus, and a cluster in network namespaces.
-    #[command(disable_help_flag = true)]
     Deploy(Forward),
     /// Break the processes, links, clocks and disks of a real cluster, and check what its clients saw. `torture links` measures catching up
     /// over slow links, and `torture failover` the outage after a leader's death, next to etcd. Needs root.
-    #[command(disable_help_flag = true)]
     Torture(Forward),
     /// Run Kubernetes, Patroni and the test suites of etcd's clients on synod-etcd, and compare it with etcd. Needs root.
-    #[command(disable_help_flag = true)]
     Etcd(Forward),
     /// Simulate Raft with many seeds and check its invariants after every step. `sim lease` and `sim paxos` do the same for locks and registers, and
     /// `sim node` for whole nodes. `sim membership` measures how groups find
     /// failed members, and `sim quorums` what quorums cost. Both write a report.
-    #[command(disable_help_flag = true)]
     Sim(Forward),
     /// Check the TLA+ specifications.
     Spec(spec::Args),
     /// Visit every state that a small cluster can reach.
-    #[command(disable_help_flag = true)]
     Explore(Forward),
     /// Draw a recorded run as an interactive page or a picture.
-    #[command(disable_help_flag = true)]
     Trace(Forward),
     /// Check recorded runs against the specification.
-    #[command(disable_help_flag = true)]
     Validate(Forward),
     /// Plant faults and check that they are found.
-    #[command(disable_help_flag = true)]
     Plant(Forward),
     /// Run concurrent code under every thread interleaving.
     Loom(loom::Args),
     /// Fuzz decoders and recovery.
     Fuzz(fuzz::Args),
     /// Generate the pictures in docs/gallery, and their interactive pages.
-    #[command(disable_help_flag = true)]
     Gallery(Forward),
     /// Change the code in many small ways and check that a test notices each change.
     Mutants(mutants::Args),
     /// Test the NTP client with a real server.
-    #[command(disable_help_flag = true)]
     Ntp(Forward),
     /// Run the benchmarks.
-    #[command(disable_help_flag = true)]
     Bench(Forward),
     /// Build the manual in target/book, and check its links.
     Book,
     /// Test the pages of recorded runs in a browser.
     Browser(browser::Args),
     /// Check the rules of the workspace, such as allowed dependencies and file lengths.
-    #[command(disable_help_flag = true)]
     Tidy(Forward),
     /// Check that programs, data and clusters of the last release keep working.
-    #[command(disable_help_flag = true)]
     Compat(Forward),
     /// Build static programs and a container image of synod-kv and synodctl. `image --check` also runs a cluster from it, and needs root.
-    #[command(disable_help_flag = true)]
     Image(Forward),
     /// Run the stores' tests and a cluster on Arm, 32-bit x86, musl and Windows, and exchange their data.
-    #[command(disable_help_flag = true)]
     Cross(Forward),
     /// Run the first tier, which every change must pass (`.ci/run`).
-    #[command(disable_help_flag = true)]
     Ci(Forward),
     /// Run the second tier for some areas: slow tests, specifications, planted faults, torture and outside clients.
-    #[command(disable_help_flag = true)]
     Check(Forward),
     /// Run `cargo test` with these arguments, including the slow tests.
-    #[command(disable_help_flag = true)]
     Test(Forward),
 }
 
-/// Arguments for the package or script that does the task.
+/// Arguments for the package or script that does the task, including `--help`.
 #[derive(clap::Args)]
+#[command(disable_help_flag = true)]
 struct Forward {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
     args: Vec<OsString>,
