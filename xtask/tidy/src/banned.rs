@@ -3,8 +3,6 @@
 use super::Findings;
 use super::tree::Tree;
 
-const RULE: &str = "banned";
-
 /// Packages that are banned everywhere, even in tests.
 const PACKAGES: &[(&str, &str)] = &[
     ("async-std", "use tokio in drivers"),
@@ -91,14 +89,14 @@ pub(super) fn check_packages(tree: &Tree, findings: &mut Findings) {
         let of_tests = dev.into_iter().flatten().map(|(key, _)| (key.clone(), package.line_of(key)));
         for (name, line) in package.dependencies().into_iter().chain(of_tests) {
             if let Some((_, instead)) = PACKAGES.iter().find(|(banned, _)| *banned == name) {
-                findings.add(RULE, at(line), format!("the package {name}"), *instead);
+                findings.add(at(line), format!("the package {name}"), *instead);
             }
         }
         let is_exception = |name: &str| EXCEPTIONS.contains(&(package.manifest_path.as_str(), name));
         let of_library = package.dependencies().into_iter().filter(|_| package.is_published());
         for (name, line) in of_library.filter(|(name, _)| !is_exception(name)) {
             if let Some((_, instead)) = PACKAGES_OF_LIBRARIES.iter().find(|(banned, _)| *banned == name) {
-                findings.add(RULE, at(line), format!("the package {name} in a library"), *instead);
+                findings.add(at(line), format!("the package {name} in a library"), *instead);
             }
         }
     }
@@ -108,12 +106,12 @@ pub(super) fn check_sources(tree: &Tree, findings: &mut Findings) {
     for file in &tree.rust {
         for (pattern, instead) in EVERYWHERE {
             for line in file.find(pattern) {
-                findings.add(RULE, (&file.path, line), format!("`{pattern}`"), *instead);
+                findings.add((&file.path, line), format!("`{pattern}`"), *instead);
             }
         }
         for (pattern, instead) in TESTS {
             for line in file.find(pattern).into_iter().filter(|line| file.is_test(*line)) {
-                findings.add(RULE, (&file.path, line), format!("`{pattern}` in a test"), *instead);
+                findings.add((&file.path, line), format!("`{pattern}` in a test"), *instead);
             }
         }
     }
@@ -123,7 +121,7 @@ pub(super) fn check_sources(tree: &Tree, findings: &mut Findings) {
         for (pattern, instead) in LIBRARIES {
             let allowed = usize::from(DOCUMENTED_PANICS.contains(&(file.path.as_str(), *pattern)));
             for line in file.find(pattern).into_iter().filter(|line| !file.is_test(*line)).skip(allowed) {
-                findings.add(RULE, (&file.path, line), format!("`{pattern}` in a library"), *instead);
+                findings.add((&file.path, line), format!("`{pattern}` in a library"), *instead);
             }
         }
     }

@@ -20,7 +20,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
         {
             let others: Vec<&str> = others.into_iter().map(String::as_str).collect();
             let message = format!("this file and {} import each other", others.join(", "));
-            findings.add("import cycle", (from, *line), message, "move what they share to another file");
+            findings.add((from, *line), message, "move what they share to another file");
         }
     }
 }

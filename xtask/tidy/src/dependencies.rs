@@ -9,8 +9,6 @@ use xshell::{Shell, cmd};
 use super::Findings;
 use super::tree::{Package, Tree};
 
-const RULE: &str = "dependencies";
-
 /// The folders of protocols.
 pub(super) const PROTOCOLS: &[&str] = &["clock", "idgen", "lease", "raft", "paxos", "membership"];
 
@@ -47,7 +45,6 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
             if pure && own.contains(name) && (name != TRAITS || folder == "transport") {
                 let message = format!("{} depends on {name}", package.name);
                 findings.add(
-                    RULE,
                     at,
                     message,
                     format!("move what both need to {TRAITS}, or only use it in tests"),
@@ -55,11 +52,11 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
             }
             if pure && RUNTIMES.contains(&name) {
                 let message = format!("{} depends on the runtime {name}", package.name);
-                findings.add(RULE, at, message, "only react to inputs, and let a driver wait");
+                findings.add(at, message, "only react to inputs, and let a driver wait");
             }
             if ADAPTERS.contains(&folder) && protocols.contains(name) {
                 let message = format!("the adapter {} depends on the protocol {name}", package.name);
-                findings.add(RULE, at, message, format!("depend on the traits of {TRAITS}"));
+                findings.add(at, message, format!("depend on the traits of {TRAITS}"));
             }
         }
     }
@@ -87,7 +84,7 @@ fn check_listing(package: &Package, listed: &str, findings: &mut Findings) {
     if packages.len() >= MOST_PACKAGES {
         let message = format!("{} builds from {} packages, including itself", package.name, packages.len());
         let instead = format!("stay below {MOST_PACKAGES}; avoid heavy packages or make them optional");
-        findings.add(RULE, (&package.manifest_path, package.line_of("[dependencies")), message, instead);
+        findings.add((&package.manifest_path, package.line_of("[dependencies")), message, instead);
     }
 }
 
@@ -161,7 +158,7 @@ mod tests {
             let mut findings = Findings::default();
             let package = tree.packages.first().expect("one");
             check_listing(package, &listing(count).replace(" (*)", ""), &mut findings);
-            findings.0.len()
+            findings.all.len()
         };
         assert_eq!((found(29), found(30)), (0, 1));
     }

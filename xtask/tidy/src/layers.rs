@@ -4,7 +4,6 @@ use super::Findings;
 use super::rust::{RustFile, Token};
 use super::tree::Tree;
 
-const RULE: &str = "layers";
 const SOURCES: &str = "synod/src/";
 
 /// From the bottom up.
@@ -29,16 +28,11 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
         let Some((rank, layer)) = LAYERS.iter().enumerate().find(|(_, layer)| module.first() == Some(layer))
         else {
             let instead = "move it into the folder of a layer in ARCHITECTURE.md";
-            findings.add(RULE, (&file.path, 1), "this file belongs to no layer", instead);
+            findings.add((&file.path, 1), "this file belongs to no layer", instead);
             continue;
         };
         for line in ["crate as", "super as", "crate::{self"].iter().flat_map(|alias| file.find(alias)) {
-            findings.add(
-                RULE,
-                (&file.path, line),
-                "an alias hides the layers of its paths",
-                "name each module",
-            );
+            findings.add((&file.path, line), "an alias hides the layers of its paths", "name each module");
         }
         for Token { text, line } in names_in_root(file, module.len()).filter(|it| !file.is_test(it.line)) {
             match LAYERS.iter().position(|layer| layer == text) {
@@ -46,11 +40,11 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
                 Some(_) => {
                     let message = format!("the layer {layer} uses {text}, which is above it");
                     let instead = "move what both need down, or pass it in as an argument";
-                    findings.add(RULE, (&file.path, *line), message, instead);
+                    findings.add((&file.path, *line), message, instead);
                 }
                 None => {
                     let message = format!("{text} comes from the crate's root, which hides its layer");
-                    findings.add(RULE, (&file.path, *line), message, "name the module that defines it");
+                    findings.add((&file.path, *line), message, "name the module that defines it");
                 }
             }
         }

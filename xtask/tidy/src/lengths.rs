@@ -3,8 +3,6 @@
 use super::Findings;
 use super::tree::Tree;
 
-const RULE: &str = "length";
-
 /// The longest Rust file, including tests.
 const FILE: usize = 600;
 /// The longest function, from its signature to its closing brace.
@@ -12,36 +10,32 @@ const FUNCTION: usize = 70;
 /// The longest `lib.rs`, which should only introduce the crate.
 const LIB: usize = 120;
 
+/// No rule can see the functions of a file that doesn't parse.
+pub(super) fn check_syntax(tree: &Tree, findings: &mut Findings) {
+    for file in &tree.rust {
+        if let Some((line, error)) = &file.error {
+            findings.add((&file.path, *line), error, "correct it");
+        }
+    }
+}
+
 pub(super) fn check(tree: &Tree, findings: &mut Findings) {
     for file in &tree.rust {
         let path = file.path.as_str();
-        if let Some((line, error)) = &file.error {
-            findings.add("parse", (path, *line), error.clone(), "correct it");
-        }
         if file.line_count > FILE {
             let message = format!("{} lines exceed the limit of {FILE} for a file", file.line_count);
-            findings.add(RULE, (path, FILE + 1), message, "split it by topic");
+            findings.add((path, FILE + 1), message, "split it by topic");
         }
         if path.ends_with("src/lib.rs") && file.line_count > LIB {
             let message = format!("{} lines exceed the limit of {LIB} for a lib.rs", file.line_count);
-            findings.add(
-                RULE,
-                (path, LIB + 1),
-                message,
-                "only keep an introduction, an example and the modules",
-            );
+            findings.add((path, LIB + 1), message, "only keep an introduction, an example and the modules");
         }
         for function in &file.functions {
             let count = function.lines.clone().count();
             if count > FUNCTION {
                 let message =
                     format!("`{}` has {count} lines, more than the limit of {FUNCTION}", function.name);
-                findings.add(
-                    RULE,
-                    (path, *function.lines.start()),
-                    message,
-                    "split it into smaller functions",
-                );
+                findings.add((path, *function.lines.start()), message, "split it into smaller functions");
             }
         }
     }
@@ -79,6 +73,6 @@ mod tests {
 
     #[test]
     fn files_that_cannot_be_parsed_are_reported() {
-        assert_eq!(findings(super::check, &[("a/src/b.rs", "fn f( {\n")]).len(), 1);
+        assert_eq!(findings(super::check_syntax, &[("a/src/b.rs", "fn f( {\n")]).len(), 1);
     }
 }

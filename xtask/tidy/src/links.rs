@@ -1,9 +1,8 @@
 //! Links in Markdown files lead somewhere, also when a README is shown as the documentation of its crate.
 
 use super::Findings;
+use super::modules::join;
 use super::tree::Tree;
-
-const RULE: &str = "link";
 
 pub(super) fn check(tree: &Tree, findings: &mut Findings) {
     for (path, text) in tree.files.iter().filter(|(path, _)| path.ends_with(".md")) {
@@ -11,12 +10,12 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
         let is_documentation = published.any(|package| *path == format!("{}/README.md", package.folder));
         for (line, link) in links(text) {
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { path.clone() } else { resolve(path, file) };
+            let target = if file.is_empty() { path.clone() } else { join(path, &format!("../{file}")) };
             if is_documentation && !file.is_empty() {
                 let message = format!("`{link}` leads nowhere on docs.rs");
-                findings.add(RULE, (path, line), message, "name the file without a link");
+                findings.add((path, line), message, "name the file without a link");
             } else if !exists(tree, &target, anchor) {
-                findings.add(RULE, (path, line), format!("`{link}` doesn't exist"), "correct the link");
+                findings.add((path, line), format!("`{link}` doesn't exist"), "correct the link");
             }
         }
     }
@@ -33,18 +32,6 @@ fn links(text: &str) -> Vec<(usize, &str)> {
         );
     }
     found
-}
-
-fn resolve(from: &str, link: &str) -> String {
-    let mut parts: Vec<_> = from.split('/').collect();
-    for part in [".."].into_iter().chain(link.split('/')) {
-        match part {
-            ".." => drop(parts.pop()),
-            "" | "." => {}
-            name => parts.push(name),
-        }
-    }
-    parts.join("/")
 }
 
 fn exists(tree: &Tree, target: &str, anchor: &str) -> bool {

@@ -21,7 +21,7 @@ mod tiers;
 mod traits;
 mod tree;
 
-use std::fmt;
+use std::collections::BTreeSet;
 
 use clap::Parser;
 use xtask::Verdict;
@@ -45,46 +45,38 @@ struct Finding {
     instead: String,
 }
 
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { path, line, rule, message, instead } = self;
-        write!(f, "{path}:{line}: {rule}: {message}; {instead}")
-    }
-}
-
 /// The violations of all rules.
 #[derive(Default)]
-struct Findings(Vec<Finding>);
+struct Findings {
+    /// The name of the rule that is being checked.
+    rule: &'static str,
+    all: Vec<Finding>,
+}
 
 impl Findings {
-    fn add(
-        &mut self,
-        rule: &'static str,
-        (path, line): (&str, usize),
-        message: impl Into<String>,
-        instead: impl Into<String>,
-    ) {
+    fn add(&mut self, (path, line): (&str, usize), message: impl Into<String>, instead: impl Into<String>) {
         let (path, message, instead) = (path.to_owned(), message.into(), instead.into());
-        self.0.push(Finding { path, line, rule, message, instead });
+        self.all.push(Finding { path, line, rule: self.rule, message, instead });
     }
 }
 
 type Rule = fn(&Tree, &mut Findings);
 
-/// Rules that only examine the files.
-const RULES: &[Rule] = &[
-    dependencies::check,
-    manifests::check,
-    purity::check,
-    banned::check_packages,
-    banned::check_sources,
-    lengths::check,
-    traits::check,
-    cycles::check,
-    layers::check,
-    paths::check,
-    links::check,
-    tiers::check,
+/// Rules that only examine the files, with their names in findings.
+const RULES: &[(&str, Rule)] = &[
+    ("parse", lengths::check_syntax),
+    ("dependencies", dependencies::check),
+    ("manifest", manifests::check),
+    ("pure protocols", purity::check),
+    ("banned", banned::check_packages),
+    ("banned", banned::check_sources),
+    ("length", lengths::check),
+    ("length", traits::check),
+    ("import cycle", cycles::check),
+    ("layers", layers::check),
+    ("local path", paths::check),
+    ("link", links::check),
+    ("tiers", tiers::check),
 ];
 
 fn main() -> std::process::ExitCode {
@@ -95,16 +87,15 @@ fn main() -> std::process::ExitCode {
 fn run() -> anyhow::Result<Verdict> {
     let root = xtask::workspace_root()?;
     let tree = Tree::read(&root)?;
-    let mut findings = Findings::default();
-    for rule in RULES {
+    let mut findings = Findings { rule: "dependencies", all: Vec::new() };
+    dependencies::check_weight(&root, &tree, &mut findings)?;
+    for (name, rule) in RULES {
+        findings.rule = name;
         rule(&tree, &mut findings);
     }
-    dependencies::check_weight(&root, &tree, &mut findings)?;
-    let mut findings = findings.0;
-    findings.sort();
-    findings.dedup();
-    for finding in &findings {
-        println!("{finding}");
+    let findings = BTreeSet::from_iter(findings.all);
+    for Finding { path, line, rule, message, instead } in &findings {
+        println!("{path}:{line}: {rule}: {message}; {instead}");
     }
     if findings.is_empty() {
         println!("{} files in {} packages follow all rules", tree.paths.len(), tree.packages.len());

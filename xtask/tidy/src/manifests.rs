@@ -4,7 +4,6 @@
 use super::Findings;
 use super::tree::{Package, Tree};
 
-const RULE: &str = "manifest";
 const CONFIG: &str = ".cargo/config.toml";
 
 pub(super) fn check(tree: &Tree, findings: &mut Findings) {
@@ -14,7 +13,6 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
     for member in &tree.members {
         if !tree.packages.iter().any(|package| package.folder == *member) {
             findings.add(
-                RULE,
                 ("Cargo.toml", 1),
                 format!("member {member} does not exist"),
                 "remove it from the list",
@@ -32,41 +30,32 @@ fn check_package(tree: &Tree, package: &Package, findings: &mut Findings) {
     let at = |key| (package.manifest_path.as_str(), package.line_of(key));
     let name = &package.name;
     if !tree.members.contains(&package.folder) {
-        findings.add(
-            RULE,
-            at("[package"),
-            format!("{name} is not a member"),
-            "list it in the root Cargo.toml",
-        );
+        findings.add(at("[package"), format!("{name} is not a member"), "list it in the root Cargo.toml");
     }
     let inherits =
         package.manifest.get("lints").and_then(|it| it.get("workspace")).and_then(toml::Value::as_bool);
     if inherits != Some(true) {
         let instead = "write `workspace = true` under `[lints]`";
-        findings.add(RULE, at("[lints"), format!("{name} does not inherit the workspace's lints"), instead);
+        findings.add(at("[lints"), format!("{name} does not inherit the workspace's lints"), instead);
     }
     if !package.is_published() {
         return;
     }
     for needed in ["README.md", "LICENSE-APACHE", "LICENSE-MIT"] {
         if !tree.paths.contains(&format!("{}/{needed}", package.folder)) {
-            findings.add(
-                RULE,
-                at("name"),
-                format!("{name} has no {needed}"),
-                "add it (a licence is a symbolic link to the root's), or set `publish = false`",
-            );
+            let instead = "add it (a licence is a symbolic link to the root's), or set `publish = false`";
+            findings.add(at("name"), format!("{name} has no {needed}"), instead);
         }
     }
     if !tree.files.get(CONFIG).is_some_and(|config| config.contains(&format!("\"-p{name}\""))) {
         let message = format!("`cargo package-published` omits {name}");
-        findings.add(RULE, (CONFIG, 1), message, "add it to the alias");
+        findings.add((CONFIG, 1), message, "add it to the alias");
     }
     let about = package.manifest.get("package");
     for field in ["description", "license", "rust-version", "edition"] {
         if about.and_then(|it| it.get(field)).is_none() {
             let instead = format!("write it, or `{field}.workspace = true`");
-            findings.add(RULE, at("[package"), format!("{name} has no {field}"), instead);
+            findings.add(at("[package"), format!("{name} has no {field}"), instead);
         }
     }
 }
@@ -79,12 +68,7 @@ fn check_root(tree: &Tree, findings: &mut Findings) {
     let lints = root.get("workspace").and_then(|it| it.get("lints")).and_then(|it| it.get("rust"));
     for (lint, level) in [("unsafe_code", "forbid"), ("missing_docs", "deny")] {
         if lints.and_then(|it| it.get(lint)).and_then(toml::Value::as_str) != Some(level) {
-            findings.add(
-                RULE,
-                ("Cargo.toml", 1),
-                format!("the lint {lint} is not set to {level}"),
-                "set it again",
-            );
+            findings.add(("Cargo.toml", 1), format!("the lint {lint} is not set to {level}"), "set it again");
         }
     }
 }

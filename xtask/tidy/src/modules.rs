@@ -29,11 +29,13 @@ fn path_attribute(attribute: &syn::Attribute) -> Option<String> {
     Some(text.value())
 }
 
-fn join(folder: &str, relative: &str) -> String {
+/// Appends a relative path, and resolves its `.` and `..`.
+pub(super) fn join(folder: &str, relative: &str) -> String {
     let mut parts: Vec<_> = folder.split('/').collect();
     for part in relative.split('/') {
         match part {
             ".." => drop(parts.pop()),
+            "" | "." => {}
             _ => parts.push(part),
         }
     }

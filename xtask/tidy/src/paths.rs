@@ -3,7 +3,7 @@
 use super::Findings;
 use super::tree::Tree;
 
-const RULE: &str = "local path";
+const INSTEAD: &str = "use a path relative to the workspace, or a temporary folder";
 
 /// The first parts of such paths.
 const ROOTS: &[&str] = &["work", "root", "farm", "home", "Users"];
@@ -13,12 +13,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
         for (at, line) in text.lines().enumerate() {
             if let Some(root) = local_root(line) {
                 let message = format!("a path in `/{root}`, which other computers do not have");
-                findings.add(
-                    RULE,
-                    (path, at + 1),
-                    message,
-                    "use a path relative to the workspace, or a temporary folder",
-                );
+                findings.add((path, at + 1), message, INSTEAD);
             }
         }
     }

@@ -4,8 +4,6 @@ use super::Findings;
 use super::dependencies::PROTOCOLS;
 use super::tree::Tree;
 
-const RULE: &str = "pure protocols";
-
 /// Code that is banned in protocols, except in their tests.
 const IMPURE: &[(&str, &str)] = &[
     ("Instant::now", "take `now` as an argument"),
@@ -51,7 +49,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
         let is_exception = |pattern: &str| EXCEPTIONS.contains(&(file.path.as_str(), pattern));
         for (pattern, instead) in IMPURE.iter().filter(|(pattern, _)| !is_exception(pattern)) {
             for line in file.find(pattern).into_iter().filter(|line| !file.is_test(*line)) {
-                findings.add(RULE, (&file.path, line), format!("`{pattern}` in a protocol"), *instead);
+                findings.add((&file.path, line), format!("`{pattern}` in a protocol"), *instead);
             }
         }
     }

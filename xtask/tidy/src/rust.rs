@@ -1,9 +1,11 @@
 //! A parsed Rust file: its tokens, functions and imports, and which lines are tests. Rules search the tokens, so that
 //! comments and strings never match.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
+use syn::UseTree;
 use syn::spanned::Spanned as _;
 use syn::visit::{self, Visit};
 
@@ -68,16 +70,8 @@ impl RustFile {
         let wanted = split(pattern);
         let matches =
             |window: &&[Token]| window.iter().map(|token| token.text.as_str()).eq(wanted.iter().copied());
-        let mut lines: Vec<usize> = self
-            .tokens
-            .windows(wanted.len())
-            .filter(matches)
-            .filter_map(|window| window.first())
-            .map(|it| it.line)
-            .collect();
-        lines.sort_unstable();
-        lines.dedup();
-        lines
+        let starts = self.tokens.windows(wanted.len()).filter(matches).filter_map(<[Token]>::first);
+        BTreeSet::from_iter(starts.map(|token| token.line)).into_iter().collect()
     }
 
     fn note_if_test(&mut self, attributes: &[syn::Attribute], span: proc_macro2::Span) -> bool {
@@ -166,50 +160,26 @@ impl Visit<'_> for RustFile {
     }
 
     fn visit_item_use(&mut self, item: &syn::ItemUse) {
-        let mut tokens = Vec::new();
-        write_out(&item.tree, &mut Vec::new(), &mut tokens);
-        if matches!(item.vis, syn::Visibility::Inherited) {
-            for path in tokens.split(|token| token.text == ";").filter(|path| !path.is_empty()) {
-                let line = path.first().map_or(0, |token| token.line);
-                self.imports.push((path.iter().map(|token| token.text.as_str()).collect(), line));
+        for (path, line) in import_paths(&item.tree, "") {
+            let words = split(&path).into_iter().chain([";"]);
+            self.tokens.extend(words.map(|text| Token { text: text.to_owned(), line }));
+            if matches!(item.vis, syn::Visibility::Inherited) {
+                self.imports.push((path, line));
             }
         }
-        self.tokens.append(&mut tokens);
     }
 }
 
-/// Appends the complete path of each import, followed by a semicolon.
-fn write_out(tree: &syn::UseTree, prefix: &mut Vec<String>, out: &mut Vec<Token>) {
-    let mut leaf = |name: &syn::Ident, prefix: &[String]| {
-        let line = name.span().start().line;
-        let mut push = |text: &str| out.push(Token { text: text.to_owned(), line });
-        for part in prefix {
-            push(part);
-            push(":");
-            push(":");
-        }
-        push(&name.to_string());
-        push(";");
-    };
+/// The complete path and the line of each import. A glob stands for its module.
+fn import_paths(tree: &UseTree, module: &str) -> Vec<(String, usize)> {
+    let path = |name| if module.is_empty() { format!("{name}") } else { format!("{module}::{name}") };
+    let line = tree.span().start().line;
     match tree {
-        syn::UseTree::Name(it) if it.ident == "self" => {
-            if let Some((last, before)) = prefix.split_last() {
-                leaf(&syn::Ident::new(last, it.ident.span()), before);
-            }
-        }
-        syn::UseTree::Name(it) => leaf(&it.ident, prefix),
-        syn::UseTree::Rename(it) => leaf(&it.ident, prefix),
-        syn::UseTree::Glob(it) => {
-            if let Some((last, before)) = prefix.split_last() {
-                leaf(&syn::Ident::new(last, it.star_token.span), before);
-            }
-        }
-        syn::UseTree::Path(it) => {
-            prefix.push(it.ident.to_string());
-            write_out(&it.tree, prefix, out);
-            prefix.pop();
-        }
-        syn::UseTree::Group(it) => it.items.iter().for_each(|tree| write_out(tree, prefix, out)),
+        UseTree::Name(it) if it.ident != "self" => vec![(path(&it.ident), line)],
+        UseTree::Name(_) | UseTree::Glob(_) => vec![(module.to_owned(), line)],
+        UseTree::Rename(it) => vec![(path(&it.ident), line)],
+        UseTree::Path(it) => import_paths(&it.tree, &path(&it.ident)),
+        UseTree::Group(it) => it.items.iter().flat_map(|tree| import_paths(tree, module)).collect(),
     }
 }
 

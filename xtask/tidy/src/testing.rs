@@ -13,7 +13,7 @@ pub(super) fn findings(rule: Rule, files: &[(&str, &str)]) -> Vec<String> {
     let mut found = Findings::default();
     rule(&tree(files), &mut found);
     let mut lines: Vec<String> =
-        found.0.iter().map(|it| format!("{}:{}: {}", it.path, it.line, it.message)).collect();
+        found.all.iter().map(|it| format!("{}:{}: {}", it.path, it.line, it.message)).collect();
     lines.sort();
     lines
 }

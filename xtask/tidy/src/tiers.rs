@@ -9,7 +9,6 @@ use super::Findings;
 use super::targets::{self, Target};
 use super::tree::{Package, Tree};
 
-const RULE: &str = "tiers";
 const INSTEAD: &str = "add a step to its area in .ci/areas";
 const TASKS: &str = "xtask/src/main.rs";
 /// The tasks that measure, draw, or start the tiers themselves.
@@ -27,14 +26,14 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
             continue;
         };
         if !commands.iter().any(|it| it.has("specifications") && it.has(package)) {
-            findings.add(RULE, (path, 1), "no tier checks this specification", INSTEAD);
+            findings.add((path, 1), "no tier checks this specification", INSTEAD);
         }
     }
     for (line, text) in (1..).zip(tree.files.get(TASKS).into_iter().flat_map(|it| it.lines())) {
         let Some(arm) = text.trim().strip_prefix("Task::") else { continue };
         let task = arm.split(['(', ' ']).next().unwrap_or_default().to_lowercase();
         if !NO_CHECKS.contains(&&*task) && !commands.iter().any(|it| it.has(&format!("xtask {task}"))) {
-            findings.add(RULE, (TASKS, line), format!("no tier runs `cargo xtask {task}`"), INSTEAD);
+            findings.add((TASKS, line), format!("no tier runs `cargo xtask {task}`"), INSTEAD);
         }
     }
 }
@@ -46,7 +45,7 @@ fn check_tests(tree: &Tree, commands: &[Command], findings: &mut Findings) {
             let commands: Vec<_> = commands.iter().filter(|it| it.runs(tree, package, &target)).collect();
             if commands.is_empty() {
                 if target.has_own_harness {
-                    findings.add(RULE, (&target.root, 1), "no tier runs this test", INSTEAD);
+                    findings.add((&target.root, 1), "no tier runs this test", INSTEAD);
                 }
                 continue;
             }
@@ -64,7 +63,7 @@ fn check_tests(tree: &Tree, commands: &[Command], findings: &mut Findings) {
         {
             if !run.contains(&file.path) {
                 for line in file.find(attribute) {
-                    findings.add(RULE, (&file.path, line), "no tier runs this test", INSTEAD);
+                    findings.add((&file.path, line), "no tier runs this test", INSTEAD);
                 }
             }
         }

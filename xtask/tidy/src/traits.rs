@@ -37,7 +37,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
         let message = format!("the traits have {count} lines, more than the limit of {MAX_LINES}");
         let instead =
             "put implementations behind a feature, and list their module in xtask/tidy/src/traits.rs";
-        findings.add("length", (&format!("{SOURCES}lib.rs"), 1), message, instead);
+        findings.add((&format!("{SOURCES}lib.rs"), 1), message, instead);
     }
 }
 

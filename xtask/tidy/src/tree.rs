@@ -124,8 +124,6 @@ impl Tree {
             if path == "Cargo.toml" || path.ends_with("/Cargo.toml") {
                 tree.packages.extend(Package::parse(path, text)?);
             }
-        }
-        for (path, text) in &tree.files {
             if path.ends_with(".rs") {
                 tree.rust.push(RustFile::parse(path, text));
             }
