@@ -3,16 +3,15 @@
 use synod::MemoryStorage;
 use synod::backup::{BackupError, Inspection, inspect, restore};
 
-use crate::tape::Tape;
+use crate::tape::flag_and_rest;
 
 const HEAD: usize = 68;
 
 /// A file is accepted only if its length and checksums are right, and then restores unless it comes from the future. If the first bit is set,
 /// those are corrected first.
 pub fn backup_file(data: &[u8]) {
-    let mut tape = Tape::new(data);
-    let fix = tape.flag();
-    let bytes = if fix { sealed(tape.rest()) } else { tape.rest().to_vec() };
+    let (fix, bytes) = flag_and_rest(data);
+    let bytes = if fix { sealed(&bytes) } else { bytes };
     let file = tempfile::NamedTempFile::new().expect("the temporary folder is writable");
     std::fs::write(&file, &bytes).expect("the temporary folder is writable");
     let progress = |done, total| assert!(done <= total);

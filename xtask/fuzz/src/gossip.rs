@@ -9,6 +9,7 @@ use synod_transport::machine::{Effects, Event, Input, Machine as _, Message as _
 use synod_transport::time::Instant;
 use synod_transport::wire::{Reader, Writer};
 
+use crate::messages::encoded;
 use crate::tape::Tape;
 
 const CLUSTER: ClusterId = ClusterId(7);
@@ -39,7 +40,6 @@ fn run(data: &[u8]) -> Execution {
         options,
         now: Instant::ZERO,
         wake_at: Instant::ZERO,
-        sent: 0,
         is_over: false,
     };
     while !tape.is_over() {
@@ -56,7 +56,6 @@ struct Execution {
     options: Options,
     now: Instant,
     wake_at: Instant,
-    sent: usize,
     /// The node has left, or another process uses its id.
     is_over: bool,
 }
@@ -103,11 +102,8 @@ impl Execution {
         self.wake_at = effects.wake_at;
         assert!(self.wake_at >= self.now, "the node wants to be woken in the past");
         for sent in &effects.send {
-            self.sent += 1;
             assert_ne!(sent.to, ME, "the node sent itself a message");
-            let mut out = Writer::default();
-            sent.message.encode(&mut out);
-            let bytes = out.take();
+            let bytes = encoded(&sent.message);
             assert!(bytes.len() <= self.options.message_bytes, "{} bytes: {sent:?}", bytes.len());
             assert_eq!(Packet::decode(&mut Reader::new(bytes)).as_ref(), Ok(&sent.message));
         }

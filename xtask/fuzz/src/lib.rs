@@ -13,6 +13,7 @@
 pub mod backup;
 pub mod checksums;
 pub mod clock;
+mod driver;
 pub mod gossip;
 pub mod ids;
 pub mod itc;

@@ -84,17 +84,23 @@ pub fn wire_reader_seeds() -> Vec<Vec<u8>> {
 
 /// A Raft message without payloads has one encoding, and the terms of its entries rise.
 pub fn raft_message(data: &[u8]) {
-    let mut reader = Reader::new(Bytes::copy_from_slice(data));
-    let Ok(message) = Message::decode(&mut reader) else { return };
-    let taken = data.len() - reader.remaining();
-    assert_eq!(encoded(&message), data[..taken], "a message has two encodings");
-    let mut again = Reader::new(encoded(&message));
-    assert_eq!(Message::decode(&mut again).as_ref(), Ok(&message));
+    let Some((message, bytes)) = decoded::<Message>(data) else { return };
+    assert_eq!(encoded(&message), bytes, "a message has two encodings");
     if let Some(span) = message.span() {
         let rising = span.runs.as_slice().windows(2).all(|pair| pair[0].term < pair[1].term);
         assert!(rising && span.runs.as_slice().iter().all(|run| run.count > 0));
         assert_eq!(span.last().index.since(span.after.index), u64::from(span.runs.count()));
     }
+}
+
+/// The message with which the data starts, and its bytes. It must mean the same after it was encoded again.
+pub(crate) fn decoded<M: machine::Message + PartialEq>(data: &[u8]) -> Option<(M, &[u8])> {
+    let mut reader = Reader::new(Bytes::copy_from_slice(data));
+    let message = M::decode(&mut reader).ok()?;
+    let mut again = Reader::new(encoded(&message));
+    assert_eq!(M::decode(&mut again).as_ref(), Ok(&message));
+    assert_eq!(again.remaining(), 0);
+    Some((message, &data[..data.len() - reader.remaining()]))
 }
 
 pub(crate) fn encoded<M: machine::Message>(message: &M) -> Bytes {
@@ -201,10 +207,8 @@ pub fn raft_ballot_seeds() -> Vec<Vec<u8>> {
 
 /// A message between gossiping nodes has one encoding.
 pub fn gossip_message(data: &[u8]) {
-    let mut reader = Reader::new(Bytes::copy_from_slice(data));
-    let Ok(packet) = Packet::decode(&mut reader) else { return };
-    let taken = data.len() - reader.remaining();
-    assert_eq!(encoded(&packet), data[..taken], "a message has two encodings");
+    let Some((packet, bytes)) = decoded::<Packet>(data) else { return };
+    assert_eq!(encoded(&packet), bytes, "a message has two encodings");
 }
 
 /// What two nodes say to each other until each knows the other one and its value.
@@ -238,10 +242,7 @@ pub fn gossip_message_seeds() -> Vec<Vec<u8>> {
 
 /// A cluster's configuration, as logs and snapshots contain it. The decoder accepts only what it can encode again.
 pub fn configuration(data: &[u8]) {
-    let mut reader = Reader::new(Bytes::copy_from_slice(data));
-    let Ok(configuration) = Configuration::decode(&mut reader) else { return };
-    let again = Configuration::decode(&mut Reader::new(encoded(&configuration)));
-    assert_eq!(again, Ok(configuration));
+    decoded::<Configuration>(data);
 }
 
 /// A configuration with both kinds of addresses, and a joint one.

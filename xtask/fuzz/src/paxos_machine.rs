@@ -1,19 +1,16 @@
 //! A node of Multi-Paxos that receives any input that a decoder accepts, from its peers, its callers and its disk.
 
-use std::time::Duration;
-
 use bytes::Bytes;
-use synod_membership::configuration::{ChangeError, Configuration, History, Request};
+use synod_membership::configuration::History;
 use synod_paxos::log::{Body, Kind, MultiPaxos};
 use synod_transport::ids::{Ballot, LogIndex, NodeId, Position, Tag, Term, WriteId};
 use synod_transport::log::{Runs, Span};
-use synod_transport::machine::{Effects, Fatal, Input, Machine as _, Message as _};
-use synod_transport::replication::{Command, Config, News, ReplicatedLog as _};
+use synod_transport::machine::Input;
+use synod_transport::replication::{Command, Config, ReplicatedLog as _};
 use synod_transport::store::snapshot::Chunk;
 use synod_transport::store::{HardState, LogSummary, Receipt, SnapshotMeta};
-use synod_transport::time::Instant;
 
-use crate::machine::{change, own_snapshot, position, span, voters};
+use crate::driver::{AnyInput, Driver, change, members, position, span, voters};
 use crate::messages::encoded;
 use crate::paxos_messages::{LogMessage as Message, NUMBERED};
 use crate::tape::Tape;
@@ -21,7 +18,7 @@ use crate::tape::Tape;
 const OWN: NodeId = NodeId::new(1);
 
 type Node = MultiPaxos<History>;
-type AnyInput = Input<'static, Message, Command<Request>>;
+type Execution = Driver<Node>;
 
 /// The input contains a node's settings, the content of its disk, and then everything that happens to it. The node never
 /// panics. It either keeps its invariants, or notices that one is broken and returns the same error from then on.
@@ -32,27 +29,7 @@ pub fn paxos_machine(data: &[u8]) {
 /// Returns the node in its last state.
 fn run(data: &[u8]) -> Option<Node> {
     let mut tape = Tape::new(data);
-    let mut execution = Execution {
-        node: start(&mut tape)?,
-        effects: Effects::default(),
-        now: Instant::ZERO,
-        written: WriteId::ZERO,
-        applied: LogIndex::ZERO,
-        question: 0,
-        storing: None,
-    };
-    for _ in 0..400 {
-        if tape.is_over() {
-            break;
-        }
-        let input = execution.input(&mut tape);
-        if let Err(fatal) = execution.step(input) {
-            let input = execution.input(&mut tape);
-            assert_eq!(execution.step(input), Err(fatal), "a node continued after a fatal error");
-            break;
-        }
-    }
-    Some(execution.node)
+    Some(Execution::new(start(&mut tape)?).run(&mut tape, Execution::input, Execution::check_sent))
 }
 
 /// Starts a node with any content on its disk. Returns nothing if the node rejects it.
@@ -92,32 +69,12 @@ pub(crate) fn ballot(tape: &mut Tape<'_>, near: Ballot) -> Ballot {
     }
 }
 
-/// A node and its driver.
-struct Execution {
-    node: Node,
-    effects: Effects<Message, News<Configuration, ChangeError>>,
-    now: Instant,
-    /// The newest write that the node requested.
-    written: WriteId,
-    applied: LogIndex,
-    /// The number in its last poll, question or heartbeat. A fuzzer couldn't guess it.
-    question: u64,
-    /// The part of a snapshot that the driver is storing.
-    storing: Option<Chunk>,
-}
-
 impl Execution {
-    fn input(&mut self, tape: &mut Tape<'_>) -> AnyInput {
+    fn input(&mut self, tape: &mut Tape<'_>) -> AnyInput<Node> {
         let tag = Tag::ZERO;
         match tape.below(24) {
-            0 => {
-                self.now = self.now.plus(Duration::from_millis(u64::from(tape.byte()) * 10));
-                Input::Wake
-            }
-            1 => {
-                self.now = self.effects.wake_at.max(self.now);
-                Input::Wake
-            }
+            0 => self.wake_later(tape),
+            1 => self.wake_on_time(),
             2 => Input::Propose { tag, count: tape.below(6).into(), bytes: 9 },
             3 => Input::Propose { tag, count: tape.u32(), bytes: u64::MAX },
             4 => Input::Read { tag },
@@ -129,14 +86,8 @@ impl Execution {
                 Input::Command { tag, command: Command::Transfer(to) }
             }
             10 => Input::Command { tag, command: Command::Change(change(self.node.history(), tape)) },
-            11 => own_snapshot(&self.node, self.applied, tape),
-            12 => match self.storing.take() {
-                None => Input::Wake,
-                Some(Chunk { snapshot, offset }) => {
-                    let stored = offset.saturating_add(tape.byte().into()).min(snapshot.len);
-                    Input::Snapshot { snapshot, stored }
-                }
-            },
+            11 => self.own_snapshot(tape),
+            12 => self.stored_chunk(tape),
             // A node also sends to itself.
             _ => Input::message(NodeId::new(1 + u64::from(tape.below(5))), self.message(tape)),
         }
@@ -147,7 +98,6 @@ impl Execution {
         let ballot = ballot(tape, self.node.promised());
         let (at, decided) = (position(log, tape), LogIndex::new(tape.number(self.node.commit().get())));
         let kind = NUMBERED.get(usize::from(choice)).copied().unwrap_or(Kind::Accept);
-        let members = |tape: &mut Tape<'_>| voters(1 + u64::from(tape.below(5)));
         let body = match kind {
             Kind::Polled | Kind::Alive => Body::Number(tape.number(self.question)),
             Kind::Accept => match choice {
@@ -172,48 +122,22 @@ impl Execution {
         Message { kind, ballot, at, decided, body }
     }
 
-    fn step(&mut self, input: AnyInput) -> Result<(), Fatal> {
-        let chunk = match &input {
-            Input::Message { message, .. } => message.chunk().cloned(),
-            _ => None,
-        };
-        let (promised, commit) = (self.node.promised(), self.node.commit());
-        self.node.step(self.now, input, &mut self.effects)?;
-        assert_eq!(self.node.check_invariants(), Ok(()));
-        assert!(self.node.promised() >= promised, "a promise was withdrawn");
-        assert!(self.node.commit() >= commit, "the commit index decreased");
-        if std::mem::take(&mut self.effects.store_chunk) {
-            self.storing = chunk;
-        }
-        if let Some(write) = self.effects.write.take() {
-            assert_eq!(write.id, self.written.next(), "writes must be numbered without gaps");
-            self.written = write.id;
-        }
-        let through = self.effects.apply_through;
-        assert!(
-            (self.applied..=self.node.commit()).contains(&through),
-            "an undecided entry would be applied"
-        );
-        self.applied = through;
-        let all = Receipt::attest(self.written);
-        let opened =
-            self.effects.sealed.drain(..).map(|it| it.open(&all).expect("it waits for a real write"));
-        for sent in self.effects.send.drain(..).chain(opened) {
-            check_sent(&self.node, &sent.message);
-            if matches!(sent.message.kind, Kind::Poll | Kind::Ask | Kind::Heartbeat) {
-                self.question = sent.message.number();
+    /// A message contains nothing beyond the node's own ballot, log and commit index.
+    fn check_sent(&mut self) {
+        let Self { node, effects, written, question, .. } = self;
+        let all = Receipt::attest(*written);
+        let opened = effects.sealed.drain(..).map(|it| it.open(&all).expect("it waits for a real write"));
+        for message in effects.send.drain(..).chain(opened).map(|sent| sent.message) {
+            assert!(message.ballot <= node.promised() && message.decided <= node.commit());
+            if let Body::Entries(span) | Body::Configuration(span, _) = &message.body {
+                assert!(
+                    node.log().contains(span.after) && span.positions().all(|it| node.log().contains(it))
+                );
+            }
+            if matches!(message.kind, Kind::Poll | Kind::Ask | Kind::Heartbeat) {
+                *question = message.number();
             }
         }
-        self.effects.events.clear();
-        Ok(())
-    }
-}
-
-/// A message contains nothing beyond the node's own ballot, log and commit index.
-fn check_sent(node: &Node, message: &Message) {
-    assert!(message.ballot <= node.promised() && message.decided <= node.commit());
-    if let Body::Entries(span) | Body::Configuration(span, _) = &message.body {
-        assert!(node.log().contains(span.after) && span.positions().all(|it| node.log().contains(it)));
     }
 }
 

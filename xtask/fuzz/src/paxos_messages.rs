@@ -12,8 +12,8 @@ use synod_transport::store::SnapshotMeta;
 use synod_transport::store::snapshot::Chunk;
 use synod_transport::wire::{Reader, Writer};
 
-use crate::machine::voters;
-use crate::messages::encoded;
+use crate::driver::voters;
+use crate::messages::{decoded, encoded};
 
 pub(crate) type LogMessage = synod_paxos::log::Message<Configuration>;
 
@@ -82,12 +82,7 @@ pub fn paxos_frame_seeds() -> Vec<Vec<u8>> {
 
 /// A message about a register means the same after it was encoded again.
 pub fn register_message(data: &[u8]) {
-    let Ok(message) = registers::Message::decode(&mut Reader::new(Bytes::copy_from_slice(data))) else {
-        return;
-    };
-    let mut again = Reader::new(encoded(&message));
-    assert_eq!(registers::Message::decode(&mut again), Ok(message));
-    assert_eq!(again.remaining(), 0);
+    decoded::<registers::Message>(data);
 }
 
 /// One message of each kind, with and without a value.

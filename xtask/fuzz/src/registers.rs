@@ -13,7 +13,7 @@ use synod_transport::store::{Cell, LogSummary, Receipt};
 use synod_transport::time::Instant;
 use synod_transport::wire::Writer;
 
-use crate::machine::voters;
+use crate::driver::{members, voters};
 use crate::paxos_machine::ballot;
 use crate::paxos_messages::REGISTER_KINDS;
 use crate::tape::Tape;
@@ -73,10 +73,6 @@ fn run(data: &[u8]) -> usize {
         execution.deliver_own();
     }
     execution.done
-}
-
-fn members(tape: &mut Tape<'_>) -> Configuration {
-    voters(1 + u64::from(tape.below(5)))
 }
 
 fn change(tape: &mut Tape<'_>) -> Change {

@@ -2,7 +2,7 @@
 
 use synod::fuzzing;
 
-use crate::tape::Tape;
+use crate::tape::flag_and_rest;
 
 /// A frame that decodes can be encoded, and then decodes to the same.
 pub fn rpc_frame(data: &[u8]) {
@@ -17,10 +17,8 @@ pub fn rpc_frame_seeds() -> Vec<Vec<u8>> {
 
 /// A client can use any greeting that decodes, and its encoding is stable. The first bit chooses version 1 of the protocol.
 pub fn rpc_greeting(data: &[u8]) {
-    let mut tape = Tape::new(data);
-    let is_version_1 = tape.flag();
-    let first =
-        fuzzing::greeting_again(tape.rest(), is_version_1).expect("a decoded greeting can be encoded");
+    let (is_version_1, bytes) = flag_and_rest(data);
+    let first = fuzzing::greeting_again(&bytes, is_version_1).expect("a decoded greeting can be encoded");
     if let Some(first) = first {
         assert_eq!(fuzzing::greeting_again(&first, false).expect("it has worked before"), Some(first));
     }

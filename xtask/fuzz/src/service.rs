@@ -27,10 +27,12 @@ fn replica() -> Replica<Diary> {
 }
 
 fn apply(replica: &mut Replica<Diary>, index: u64, request: &[u8]) -> Result<Vec<Bytes>, String> {
-    let payload = Bytes::copy_from_slice(request);
-    let entry = Entry { position: Position::new(1, index), kind: EntryKind::Command, payload };
-    let mut replies = Vec::new();
+    let (entry, mut replies) = (entry(index, Bytes::copy_from_slice(request)), Vec::new());
     replica.apply(&[entry], &mut replies).map(|()| replies).map_err(|error| error.to_string())
+}
+
+fn entry(index: u64, payload: Bytes) -> Entry {
+    Entry { position: Position::new(1, index), kind: EntryKind::Command, payload }
 }
 
 fn snapshot(replica: &Replica<Diary>) -> Vec<u8> {
@@ -128,13 +130,8 @@ pub fn service_cbor(data: &[u8]) {
         return;
     }
     let mut replica = Replica::new(Last(Shape::Other)).expect("a replica in memory");
-    let log = (1..).zip([Bytes::from_static(&[0]), Replica::<Last>::migration(), call]);
-    let log = log.map(|(index, payload)| Entry {
-        position: Position::new(1, index),
-        kind: EntryKind::Command,
-        payload,
-    });
-    replica.apply(&log.collect::<Vec<_>>(), &mut Vec::new()).expect("accepted");
+    let log = [entry(1, Bytes::from_static(&[0])), entry(2, Replica::<Last>::migration()), entry(3, call)];
+    replica.apply(&log, &mut Vec::new()).expect("accepted");
     replica.snapshot().expect("frozen")(&mut Vec::new()).expect("it reads back");
 }
 

@@ -1,5 +1,11 @@
 //! Turns a fuzzer's bytes into choices.
 
+/// The first choice of an input, which is a flag, and all other bytes.
+pub(crate) fn flag_and_rest(data: &[u8]) -> (bool, Vec<u8>) {
+    let mut tape = Tape::new(data);
+    (tape.flag(), tape.rest().to_vec())
+}
+
 /// Reads one choice after the other. When the bytes are used up, all further choices are zero.
 #[derive(Debug)]
 pub(crate) struct Tape<'a> {

@@ -2,7 +2,7 @@
 
 use synod_tcp::testing;
 
-use crate::tape::Tape;
+use crate::tape::{Tape, flag_and_rest};
 
 /// How many bytes of a handshake are covered by its checksum.
 const COVERED: usize = 82;
@@ -10,9 +10,7 @@ const COVERED: usize = 82;
 /// A handshake has one encoding. If the first bit is set, its checksum is corrected first. Magic number and version are
 /// not compared, because they are checked before the rest arrives.
 pub fn tcp_hello(data: &[u8]) {
-    let mut tape = Tape::new(data);
-    let fix = tape.flag();
-    let mut bytes = tape.rest().to_vec();
+    let (fix, mut bytes) = flag_and_rest(data);
     if fix && bytes.len() == COVERED + 4 {
         let sum = crc32c::crc32c(&bytes[..COVERED]);
         bytes[COVERED..].copy_from_slice(&sum.to_le_bytes());
@@ -52,15 +50,8 @@ pub fn tcp_frames(data: &[u8]) {
     if choices & 128 != 0 {
         fix_frames(&mut stream);
     }
-    let mut left = stream.as_slice();
-    let cut: Vec<&[u8]> = pieces
-        .iter()
-        .map(|piece| {
-            let (head, rest) = left.split_at(piece.len());
-            left = rest;
-            head
-        })
-        .collect();
+    let mut left = Tape::new(&stream);
+    let cut: Vec<&[u8]> = pieces.iter().map(|piece| left.bytes(piece.len())).collect();
     let (frames, end) = testing::frames(&cut, limit);
     assert_eq!((frames.clone(), end), testing::frames(&[&stream], limit), "the result depends on the pieces");
     let mut at = 0;

@@ -4,7 +4,7 @@ use synod_transport::ids::{ClusterId, NodeId};
 use synod_transport::net::{Class, Frame};
 use synod_udp::{Keys, testing};
 
-use crate::tape::Tape;
+use crate::tape::flag_and_rest;
 
 const CLUSTER: ClusterId = ClusterId(7);
 
@@ -14,9 +14,8 @@ fn keys() -> Keys {
 
 /// An accepted datagram has one encoding. If the first bit is set, the frame is signed first, so that it must be accepted.
 pub fn udp_packet(data: &[u8]) {
-    let (mut tape, keys) = (Tape::new(data), keys());
-    let sign = tape.flag();
-    let mut packet = tape.rest().to_vec();
+    let (sign, mut packet) = flag_and_rest(data);
+    let keys = keys();
     if sign {
         let frame = Frame::new(packet.into());
         packet = testing::seal(&keys, CLUSTER, NodeId::new(1), Class::Data, &frame);

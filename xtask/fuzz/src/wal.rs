@@ -13,7 +13,7 @@ use synod_wal::{Change, FileSnapshotStore, FileStateStore, Options, Wal, WalErro
 use tempfile::TempDir;
 
 use crate::checksums::{fix_segment, fix_snapshot, fix_state};
-use crate::tape::Tape;
+use crate::tape::{Tape, flag_and_rest};
 
 /// The smallest segment size.
 const SEGMENT: usize = 4096;
@@ -185,9 +185,7 @@ fn packed(dir: &Path, choices: u8) -> Vec<u8> {
 
 /// A file with a value. If the first bit is set, its checksum is corrected first.
 pub fn wal_state(data: &[u8]) {
-    let mut tape = Tape::new(data);
-    let fix = tape.flag();
-    let mut bytes = tape.rest().to_vec();
+    let (fix, mut bytes) = flag_and_rest(data);
     if fix {
         fix_state(&mut bytes, "value");
     }
@@ -221,9 +219,7 @@ pub fn wal_state_seeds() -> Vec<Vec<u8>> {
 
 /// A file with a snapshot. If the first bit is set, its checksums are corrected first.
 pub fn wal_snapshot(data: &[u8]) {
-    let mut tape = Tape::new(data);
-    let fix = tape.flag();
-    let mut bytes = tape.rest().to_vec();
+    let (fix, mut bytes) = flag_and_rest(data);
     if fix {
         fix_snapshot(&mut bytes);
     }
