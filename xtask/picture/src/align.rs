@@ -6,6 +6,7 @@
 //!
 //! A node reads its clock only once per round. Messages can therefore contradict each other by the length of a round, which is
 //! added to the uncertainty.
+#![expect(clippy::indexing_slicing, reason = "clocks are numbered by the caller, not by a trace")]
 
 /// A message between two clocks, with the time of sending and the time of arrival.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,34 +24,27 @@ pub(crate) struct Aligned {
     pub(crate) uncertainty: u64,
 }
 
+/// According to the messages, clock `a` is ahead of clock `b` by at most `bounds[a][b]`.
+type Bounds = Vec<Vec<Option<i128>>>;
+
 /// Aligns clocks with these wall-clock times at their start. The first clock with a message is the reference. Clocks without
 /// messages use their wall-clock time. Takes cubic time.
 pub(crate) fn align(walls: &[i128], crossings: &[Crossing]) -> Vec<Aligned> {
-    let count = walls.len();
-    // According to the messages, clock `a` is ahead of clock `b` by at most bound[a][b].
-    let mut bound = vec![vec![None::<i128>; count]; count];
+    let mut bounds = vec![vec![None; walls.len()]; walls.len()];
     for crossing in crossings {
-        let slack = crossing.came - crossing.sent;
-        if let Some(place) = bound.get_mut(crossing.from).and_then(|row| row.get_mut(crossing.to)) {
-            *place = Some(place.map_or(slack, |least| least.min(slack)));
-        }
+        tighten(&mut bounds[crossing.from][crossing.to], crossing.came - crossing.sent);
     }
-    let round = contradiction(&bound);
-    for place in bound.iter_mut().flatten().flatten() {
-        *place += round;
-    }
-    let bound = shortest(bound);
-    let wall = |clock: usize| walls.get(clock).copied().unwrap_or(0);
+    let round = contradiction(&bounds);
+    let bounds = shortest(&bounds, round);
     let measure = crossings.iter().map(|it| it.from.min(it.to)).min().unwrap_or(0);
-    let between = |a: usize, b: usize| bound.get(a).and_then(|row| row.get(b)).copied().flatten();
     let aligned = |clock: usize| {
-        let said = wall(clock);
+        let said = walls[clock];
         if clock == measure {
             return Aligned { offset: said, uncertainty: nanos(round) };
         }
         // offset + came >= first + sent, and vice versa.
-        let most = between(clock, measure).map(|slack| wall(measure) + slack);
-        let least = between(measure, clock).map(|slack| wall(measure) - slack);
+        let most = bounds[clock][measure].map(|slack| walls[measure] + slack);
+        let least = bounds[measure][clock].map(|slack| walls[measure] - slack);
         let offset = match (least, most) {
             (Some(least), Some(most)) if least <= most => said.clamp(least, most),
             (Some(least), _) => said.max(least),
@@ -61,33 +55,21 @@ pub(crate) fn align(walls: &[i128], crossings: &[Crossing]) -> Vec<Aligned> {
         let worst = off(least).into_iter().chain(off(most)).max().unwrap_or(0);
         Aligned { offset, uncertainty: nanos(worst) }
     };
-    (0..count).map(aligned).collect()
+    (0..walls.len()).map(aligned).collect()
 }
 
-fn nanos(it: i128) -> u64 {
+pub(crate) fn nanos(it: i128) -> u64 {
     u64::try_from(it.max(0)).unwrap_or(u64::MAX)
 }
 
 /// How much each bound must be relaxed until none contradicts another.
-fn contradiction(bound: &[Vec<Option<i128>>]) -> i128 {
-    let holds = |round: i128| {
-        let mut loose = bound.to_vec();
-        loose.iter_mut().flatten().flatten().for_each(|place| *place += round);
-        shortest(loose)
-            .iter()
-            .enumerate()
-            .all(|(at, row)| row.get(at).copied().flatten().is_none_or(|own| own >= 0))
-    };
+fn contradiction(bounds: &Bounds) -> i128 {
+    let holds = |round| shortest(bounds, round).iter().enumerate().all(|(at, row)| row[at].unwrap_or(0) >= 0);
     if holds(0) {
         return 0;
     }
-    let (mut less, mut enough) = (0, 1i128);
-    while !holds(enough) {
-        (less, enough) = (enough, enough.saturating_mul(2));
-        if enough > i128::from(u64::MAX) {
-            return enough;
-        }
-    }
+    // No two times differ by more than this.
+    let (mut less, mut enough) = (0, i128::from(u64::MAX));
     while less + 1 < enough {
         let middle = less + (enough - less) / 2;
         if holds(middle) { enough = middle } else { less = middle }
@@ -95,26 +77,24 @@ fn contradiction(bound: &[Vec<Option<i128>>]) -> i128 {
     enough
 }
 
-/// Bounds through any number of other clocks (Floyd-Warshall).
-fn shortest(mut bound: Vec<Vec<Option<i128>>>) -> Vec<Vec<Option<i128>>> {
-    let count = bound.len();
-    let get = |bound: &[Vec<Option<i128>>], a: usize, b: usize| {
-        bound.get(a).and_then(|row| row.get(b)).copied().flatten()
-    };
+/// Relaxes each bound by `round`, and returns the bounds through any number of other clocks (Floyd-Warshall).
+fn shortest(bounds: &Bounds, round: i128) -> Bounds {
+    let (count, mut bounds) = (bounds.len(), bounds.clone());
+    bounds.iter_mut().flatten().flatten().for_each(|bound| *bound += round);
     for via in 0..count {
         for a in 0..count {
             for b in 0..count {
-                let (Some(first), Some(second)) = (get(&bound, a, via), get(&bound, via, b)) else {
-                    continue;
-                };
-                if let Some(place) = bound.get_mut(a).and_then(|row| row.get_mut(b)) {
-                    let around = first + second;
-                    *place = Some(place.map_or(around, |direct| direct.min(around)));
+                if let (Some(first), Some(second)) = (bounds[a][via], bounds[via][b]) {
+                    tighten(&mut bounds[a][b], first + second);
                 }
             }
         }
     }
-    bound
+    bounds
+}
+
+fn tighten(bound: &mut Option<i128>, most: i128) {
+    *bound = Some(bound.map_or(most, |known| known.min(most)));
 }
 
 #[cfg(test)]

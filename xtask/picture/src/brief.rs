@@ -9,16 +9,12 @@ const MOST: usize = 28;
 pub(crate) fn brief(message: &Value) -> String {
     let kind = message.get("kind").and_then(Value::as_text).unwrap_or("message");
     let number = |name: &str| message.get(name).and_then(Value::as_number);
-    let pair = |name: &str| -> Option<(u64, u64)> {
-        let pair = message.get(name)?.as_list()?;
-        Some((pair.first()?.as_number()?, pair.get(1)?.as_number()?))
-    };
     let mut text = kind.to_owned();
     if let Some(term) = number("proposed").or_else(|| number("term")) {
         text.push_str(&format!(" t{term}"));
     }
-    let moved: u64 = runs(message).fold(0, |sum, (_, count)| sum.saturating_add(count));
-    if let (Some((_, after)), true) = (pair("after"), moved > 0) {
+    let moved = entries(message);
+    if let Some(after) = after(message).filter(|_| moved > 0) {
         let last = after.saturating_add(moved);
         let first = after.saturating_add(1);
         text.push_str(&if moved == 1 { format!(" i{last}") } else { format!(" i{first}–{last}") });
@@ -49,12 +45,24 @@ pub(crate) fn brief(message: &Value) -> String {
     text.chars().take(MOST).collect()
 }
 
-fn runs(message: &Value) -> impl Iterator<Item = (u64, u64)> + '_ {
-    let runs = message.get("runs").and_then(Value::as_list).unwrap_or_default();
-    runs.iter().filter_map(|run| {
-        let run = run.as_list()?;
-        Some((run.first()?.as_number()?, run.get(1)?.as_number()?))
-    })
+/// The number of entries in a message.
+pub(crate) fn entries(message: &Value) -> u64 {
+    runs(message).map(|(_, count)| count).fold(0, u64::saturating_add)
+}
+
+/// The index that its entries follow.
+pub(crate) fn after(message: &Value) -> Option<u64> {
+    Some(pair(message.get("after")?)?.1)
+}
+
+/// A list of two numbers.
+pub(crate) fn pair(value: &Value) -> Option<(u64, u64)> {
+    let [first, second, ..] = value.as_list()? else { return None };
+    first.as_number().zip(second.as_number())
+}
+
+fn runs(message: &Value) -> impl Iterator<Item = (u64, u64)> {
+    message.get("runs").and_then(Value::as_list).unwrap_or_default().iter().filter_map(pair)
 }
 
 #[cfg(test)]

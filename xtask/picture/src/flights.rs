@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use synod_transport::trace::Value;
 
-use crate::brief::brief;
+use crate::brief::{after, brief, entries};
 use crate::run::{Arrow, Fate, Loss};
 use crate::steps::Lines;
 
@@ -30,12 +30,12 @@ struct Flight<'a> {
     step: usize,
     at: u64,
     message: &'a Value,
-    /// How many of its entries arrived or were lost (at least one), and how many there are.
-    covered: u64,
-    whole: u64,
+    /// Whether any part has arrived or was lost.
+    is_seen: bool,
+    /// How many of its entries have neither arrived nor been lost. A message without entries counts as one.
+    missing: u64,
     /// Further copies that the network made, of the message or of its parts.
     copies: Vec<&'a Value>,
-    landed: bool,
 }
 
 /// A message that was received, lost or duplicated at a step.
@@ -81,14 +81,11 @@ pub(crate) fn flights(steps: &[Lines], at: &[u64], order: Order) -> Vec<Found> {
         }
     }
     for (way, flights) in &sky {
-        for flight in flights.iter().filter(|flight| !flight.landed && flight.covered == 0) {
+        for flight in flights.iter().filter(|flight| !flight.is_seen) {
             found.push(arrow(*way, Some(flight.step), None, flight.message, Fate::Unseen, false));
         }
     }
-    found.sort_by_key(|found| {
-        let steps = (found.from.1, found.to.1);
-        (steps.0.or(steps.1), steps.1, found.arrow.copy)
-    });
+    found.sort_by_key(|it| (it.from.1.or(it.to.1), it.to.1, it.arrow.copy));
     found
 }
 
@@ -96,15 +93,8 @@ pub(crate) fn flights(steps: &[Lines], at: &[u64], order: Order) -> Vec<Found> {
 fn take_off<'a>(sky: &mut BTreeMap<Way<'a>, Vec<Flight<'a>>>, step: usize, at: u64, lines: &'a Lines) {
     for line in lines.iter().filter(|line| line.event.starts_with("Send")) {
         let (Some(to), Some(message)) = (line.peer, &line.message) else { continue };
-        let flight = Flight {
-            step,
-            at,
-            message,
-            covered: 0,
-            whole: entries(message).max(1),
-            copies: Vec::new(),
-            landed: false,
-        };
+        let missing = entries(message).max(1);
+        let flight = Flight { step, at, message, is_seen: false, missing, copies: Vec::new() };
         sky.entry((line.node, to, kind(message))).or_default().push(flight);
     }
 }
@@ -146,16 +136,15 @@ fn see<'a>(
         }
     };
     let to = (fate == Fate::Delivered).then_some(step);
-    let Some((place, copy)) = which(flights, sighting, order) else {
+    let Some((mut place, copy)) = which(flights, sighting, order) else {
         // In an explored step, a message can be lost at once and is then never sent.
         let from = (fate != Fate::Delivered).then_some(step);
         found.push(arrow(way, from, to, message, fate, false));
         return;
     };
-    let mut place = place;
     if let (Order::Kept(_), Seen::Received) = (order, sighting.what) {
         // Messages that were overtaken never arrive.
-        for flight in flights.drain(..place).filter(|flight| flight.covered == 0) {
+        for flight in flights.drain(..place).filter(|flight| !flight.is_seen) {
             found.push(arrow(way, Some(flight.step), None, flight.message, Fate::Unseen, false));
         }
         place = 0;
@@ -167,8 +156,8 @@ fn see<'a>(
             flight.copies.swap_remove(at);
         }
     } else {
-        flight.covered += entries(message).max(1);
-        flight.landed = flight.covered >= flight.whole;
+        flight.is_seen = true;
+        flight.missing = flight.missing.saturating_sub(entries(message).max(1));
     }
 }
 
@@ -181,7 +170,7 @@ fn which(flights: &[Flight<'_>], sighting: &Sighting<'_>, order: Order) -> Optio
     };
     let fits = |flight: &Flight<'_>| possible(flight) && holds(flight.message, sighting.message);
     let is_copy = |flight: &Flight<'_>| flight.copies.contains(&sighting.message);
-    let awaited = |flight: &Flight<'_>| (!flight.landed || is_copy(flight)) && fits(flight);
+    let awaited = |flight: &Flight<'_>| (flight.missing > 0 || is_copy(flight)) && fits(flight);
     if let Seen::Lost(_) = sighting.what {
         // A later message can repeat the entries of this one, together with others.
         let whole = flights.iter().rposition(|flight| awaited(flight) && flight.message == sighting.message);
@@ -189,10 +178,10 @@ fn which(flights: &[Flight<'_>], sighting: &Sighting<'_>, order: Order) -> Optio
         return Some((newest, is_copy(flights.get(newest)?)));
     }
     if let Some(oldest) = flights.iter().position(awaited) {
-        return Some((oldest, flights.get(oldest)?.landed));
+        return Some((oldest, flights.get(oldest)?.missing == 0));
     }
     // The network may duplicate messages without recording it.
-    let again = || flights.iter().position(|flight| flight.landed && fits(flight));
+    let again = || flights.iter().position(|flight| flight.missing == 0 && fits(flight));
     (order == Order::Any).then(again).flatten().map(|place| (place, true))
 }
 
@@ -213,19 +202,12 @@ fn kind(message: &Value) -> &str {
     message.get("kind").and_then(Value::as_text).unwrap_or("")
 }
 
-/// The number of entries in a message.
-fn entries(message: &Value) -> u64 {
-    let runs = message.get("runs").and_then(Value::as_list).unwrap_or_default();
-    runs.iter().filter_map(|run| run.as_list()?.get(1)?.as_number()).fold(0, u64::saturating_add)
-}
-
 /// Whether a received message is the sent one or a part of it. Hosts split messages that are too long for a frame.
 fn holds(sent: &Value, came: &Value) -> bool {
     if sent == came {
         return true;
     }
-    let index = |message: &Value| message.get("after")?.as_list()?.get(1)?.as_number();
-    let (Some(first), Some(after)) = (index(sent), index(came)) else { return false };
+    let (Some(first), Some(after)) = (after(sent), after(came)) else { return false };
     let inside = after >= first && after.saturating_add(entries(came)) <= first.saturating_add(entries(sent));
     let rest = |message: &Value| match message {
         Value::Record(fields) => {

@@ -34,7 +34,7 @@ pub struct Look {
 pub fn page(run: &Run, look: &Look) -> String {
     let (data, details) = data(run, look);
     let text = escape(&look.title);
-    let parts: [(&str, &str); 8] = [
+    let parts: [(&str, &str); 7] = [
         ("{title}", &text),
         ("{page.css}", PAGE_CSS),
         ("{picture.css}", PICTURE_CSS),
@@ -42,7 +42,6 @@ pub fn page(run: &Run, look: &Look) -> String {
         ("{page.js}", PAGE_JS),
         ("{data}", &inert(&data)),
         ("{details}", &inert(&details)),
-        ("{end}", ""),
     ];
     // Replace everything in one pass, so that inserted text is not replaced again.
     let mut page = String::with_capacity(data.len() + details.len() + 100_000);
@@ -110,11 +109,9 @@ pub fn data(run: &Run, look: &Look) -> (String, String) {
         }).collect::<Json>(),
         "violation": run.violation.as_ref().map(|(step, text)| json!([step, text])),
         "notes": run.notes,
-        "words": Json::Null,
+        "words": words.list,
     });
-    let Json::Object(mut data) = data else { return (String::new(), details) };
-    data.insert("words".to_owned(), words.list.into());
-    (Json::Object(data).to_string(), details)
+    (data.to_string(), details)
 }
 
 fn write_end(end: WriteEnd) -> &'static str {

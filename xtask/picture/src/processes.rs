@@ -1,16 +1,16 @@
 //! Merges the traces of several processes, or of several starts of a process.
+#![expect(clippy::indexing_slicing, reason = "files and steps are numbered here, not by a trace")]
 
-use std::collections::VecDeque;
-use std::fs::{self, File};
-use std::io::BufReader;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use synod_transport::trace::{Line, Value};
 
-use crate::align::{Aligned, Crossing, align};
+use crate::align::{Aligned, Crossing, align, nanos};
 use crate::flights::{Found, Order, flights};
-use crate::read::{Parts, PictureError, assemble, lines_of};
-use crate::run::{Kind, Run};
+use crate::read::{PictureError, assemble, lines_of};
+use crate::run::{Kind, LaneKind, Run};
 use crate::steps::{Lines, steps};
 
 /// Wall clocks of the same computer differ by at most this many nanoseconds.
@@ -21,7 +21,7 @@ const TOLERANCE: u64 = 50_000_000;
 /// # Errors
 /// If there is no trace, or one cannot be read.
 pub fn processes_in(folder: &Path) -> Result<Run, PictureError> {
-    let io = |error| PictureError::Io { path: folder.display().to_string(), error };
+    let io = |error| PictureError::Io(folder.to_owned(), error);
     let mut paths: Vec<PathBuf> = Vec::new();
     for entry in fs::read_dir(folder).map_err(io)? {
         paths.push(entry.map_err(io)?.path());
@@ -39,9 +39,7 @@ pub fn processes(paths: &[PathBuf]) -> Result<Run, PictureError> {
     let name = paths.first().map_or_else(|| "no file".to_owned(), |path| path.display().to_string());
     let (mut files, mut cut) = (Vec::new(), 0usize);
     for path in paths {
-        let name = path.display().to_string();
-        let file = File::open(path).map_err(|error| PictureError::Io { path: name.clone(), error })?;
-        let (lines, is_cut) = lines_of(BufReader::new(file), &name)?;
+        let (lines, is_cut) = lines_of(path)?;
         cut += usize::from(is_cut);
         if !lines.is_empty() {
             files.push(lines);
@@ -54,38 +52,34 @@ pub fn processes(paths: &[PathBuf]) -> Result<Run, PictureError> {
     Ok(run)
 }
 
-/// A step of a trace, by the wall clock.
-struct Placed {
+/// The time of a step by the clock of its trace.
+#[derive(Clone, Copy)]
+struct Reading {
     file: usize,
-    /// The time by the clock of the trace.
-    own: u64,
-    lines: Lines,
+    at: i128,
 }
 
 /// Merges the traces, with causes before their effects.
-pub(crate) fn merge(files: Vec<Vec<Line>>, name: &str) -> Result<Run, PictureError> {
+fn merge(files: Vec<Vec<Line>>, name: &str) -> Result<Run, PictureError> {
     let walls: Vec<i128> = files.iter().map(|lines| wall(lines)).collect();
-    let mut placed: Vec<Placed> = Vec::new();
+    let mut all = Vec::new();
     for (file, lines) in files.into_iter().enumerate() {
-        for lines in steps(lines, Kind::Processes) {
-            placed.push(Placed { file, own: lines.first().map_or(0, |line| line.at), lines });
-        }
+        let steps = steps(lines, Kind::Processes).into_iter();
+        all.extend(steps.map(|lines| (Reading { file, at: lines[0].at.into() }, lines)));
     }
-    let by = |offset: i128, own: u64| nanos(offset + i128::from(own));
-    let wall_of = |it: &Placed| by(walls.get(it.file).copied().unwrap_or(0), it.own);
-    placed.sort_by_key(wall_of);
-    let at: Vec<u64> = placed.iter().map(wall_of).collect();
-    let (owners, lines): (Vec<(usize, u64)>, Vec<Lines>) =
-        placed.into_iter().map(|it| ((it.file, it.own), it.lines)).unzip();
-    let found = flights(&lines, &at, Order::Kept(TOLERANCE));
-    let aligned = align(&walls, &crossings(&found, &owners));
-    let offset = |file: usize| aligned.get(file).map_or(0, |it| it.offset);
-    let at: Vec<u64> = owners.iter().map(|(file, own)| by(offset(*file), *own)).collect();
+    let by_wall = |it: &Reading| nanos(walls[it.file] + it.at);
+    all.sort_by_key(|(reading, _)| by_wall(reading));
+    let (readings, steps): (Vec<Reading>, Vec<Lines>) = all.into_iter().unzip();
+    let at: Vec<u64> = readings.iter().map(by_wall).collect();
+    let found = flights(&steps, &at, Order::Kept(TOLERANCE));
+    let aligned = align(&walls, &crossings(&found, &readings));
+    let at: Vec<u64> = readings.iter().map(|it| nanos(aligned[it.file].offset + it.at)).collect();
 
-    let uncertainty = uncertainty(&aligned, &owners, &lines);
-    let order = causes_first(&owners, &at, &found);
-    let parts = reordered(&order, lines, &at, found);
-    let mut run = assemble(Parts { kind: Kind::Processes, uncertainty, ..parts }, name)?;
+    let uncertainty = uncertainty(&aligned, &readings, &steps);
+    let mut run = assemble_in_order(&causes_first(&readings, &at, &found), steps, &at, found, name)?;
+    for lane in run.lanes.iter_mut().filter(|lane| lane.kind == LaneKind::Node) {
+        lane.uncertainty = uncertainty.get(&lane.id).copied().unwrap_or(0);
+    }
     let worst = run.lanes.iter().map(|lane| lane.uncertainty).max().unwrap_or(0);
     #[expect(clippy::cast_precision_loss, reason = "for people to read")]
     let millis = worst as f64 / 1e6;
@@ -96,10 +90,6 @@ pub(crate) fn merge(files: Vec<Vec<Line>>, name: &str) -> Result<Run, PictureErr
     Ok(run)
 }
 
-fn nanos(it: i128) -> u64 {
-    u64::try_from(it.max(0)).unwrap_or(u64::MAX)
-}
-
 /// The wall-clock time at the start of a trace.
 fn wall(lines: &[Line]) -> i128 {
     let start = lines.iter().find(|line| line.event == "Start");
@@ -108,96 +98,62 @@ fn wall(lines: &[Line]) -> i128 {
 }
 
 /// Every received message, by the clocks of both nodes.
-fn crossings(found: &[Found], owners: &[(usize, u64)]) -> Vec<Crossing> {
-    let ends = |it: &Found| Some((owners.get(it.from.1?)?, owners.get(it.to.1?)?));
-    let crossing = |((from, sent), (to, came)): (&(usize, u64), &(usize, u64))| Crossing {
-        from: *from,
-        to: *to,
-        sent: i128::from(*sent),
-        came: i128::from(*came),
-    };
-    found.iter().filter_map(ends).map(crossing).collect()
+fn crossings(found: &[Found], readings: &[Reading]) -> Vec<Crossing> {
+    let ends = found.iter().filter_map(|it| Some((readings[it.from.1?], readings[it.to.1?])));
+    ends.map(|(from, to)| Crossing { from: from.file, to: to.file, sent: from.at, came: to.at }).collect()
 }
 
 /// For each node, the largest uncertainty of its clocks.
-fn uncertainty(aligned: &[Aligned], owners: &[(usize, u64)], lines: &[Lines]) -> Vec<(u64, u64)> {
-    let mut worst: Vec<(u64, u64)> = Vec::new();
-    let mut known = vec![false; aligned.len()];
-    for ((file, _), lines) in owners.iter().zip(lines) {
-        let (Some(known), Some(line), Some(it)) = (known.get_mut(*file), lines.first(), aligned.get(*file))
-        else {
-            continue;
-        };
-        if !std::mem::replace(known, true) {
-            match worst.iter_mut().find(|(node, _)| *node == line.node) {
-                Some((_, most)) => *most = (*most).max(it.uncertainty),
-                None => worst.push((line.node, it.uncertainty)),
-            }
-        }
+fn uncertainty(aligned: &[Aligned], readings: &[Reading], steps: &[Lines]) -> BTreeMap<u64, u64> {
+    let (mut worst, mut files) = (BTreeMap::new(), BTreeSet::new());
+    for (reading, lines) in readings.iter().zip(steps).filter(|(it, _)| files.insert(it.file)) {
+        let most = worst.entry(lines[0].node).or_default();
+        *most = aligned[reading.file].uncertainty.max(*most);
     }
     worst
 }
 
 /// Orders steps by time. Each trace keeps its order, and no message arrives before it was sent.
-fn causes_first(owners: &[(usize, u64)], at: &[u64], found: &[Found]) -> Vec<usize> {
-    let files = owners.iter().map(|(file, _)| file + 1).max().unwrap_or(0);
-    let mut queues: Vec<VecDeque<usize>> = vec![VecDeque::new(); files];
-    for (step, (file, _)) in owners.iter().enumerate() {
-        if let Some(queue) = queues.get_mut(*file) {
-            queue.push_back(step);
-        }
+fn causes_first(readings: &[Reading], at: &[u64], found: &[Found]) -> Vec<usize> {
+    let mut queues = BTreeMap::<usize, VecDeque<usize>>::new();
+    for (step, reading) in readings.iter().enumerate() {
+        queues.entry(reading.file).or_default().push_back(step);
     }
-    let mut waits: Vec<Vec<usize>> = vec![Vec::new(); owners.len()];
+    let mut causes = vec![Vec::new(); at.len()];
     for (from, to) in found.iter().filter_map(|it| it.from.1.zip(it.to.1)) {
-        if let Some(waits) = waits.get_mut(to) {
-            waits.push(from);
-        }
+        causes[to].push(from);
     }
-    let (mut order, mut done) = (Vec::with_capacity(owners.len()), vec![false; owners.len()]);
+    let (mut order, mut done) = (Vec::new(), vec![false; at.len()]);
     loop {
-        let heads = || queues.iter().enumerate().filter_map(|(file, queue)| Some((file, *queue.front()?)));
-        let time = |step: usize| at.get(step).copied().unwrap_or(0);
-        let ready = |step: usize| {
-            waits
-                .get(step)
-                .is_none_or(|waits| waits.iter().all(|from| done.get(*from).copied().unwrap_or(true)))
-        };
+        let waits = |step: usize| causes[step].iter().any(|cause| !done[*cause]);
         // If two traces wait for each other, they contradict each other. Then only the time counts.
-        let next = heads()
-            .filter(|(_, step)| ready(*step))
-            .min_by_key(|(_, step)| time(*step))
-            .or_else(|| heads().min_by_key(|(_, step)| time(*step)));
-        let Some((file, step)) = next else { return order };
-        if let Some(queue) = queues.get_mut(file) {
-            queue.pop_front();
-        }
-        if let Some(done) = done.get_mut(step) {
-            *done = true;
-        }
+        let heads = queues.values().filter_map(|queue| queue.front().copied());
+        let Some(step) = heads.min_by_key(|step| (waits(*step), at[*step])) else { return order };
+        queues.entry(readings[step].file).or_default().pop_front();
+        done[step] = true;
         order.push(step);
     }
 }
 
 /// Reorders the steps. If time would go back, a step gets the time of its cause.
-fn reordered(order: &[usize], mut lines: Vec<Lines>, at: &[u64], mut found: Vec<Found>) -> Parts {
-    let mut places = vec![0usize; order.len()];
-    let (mut steps, mut times) = (Vec::with_capacity(order.len()), Vec::with_capacity(order.len()));
-    let mut latest = 0;
-    for (place, step) in order.iter().enumerate() {
-        if let Some(it) = places.get_mut(*step) {
-            *it = place;
-        }
-        latest = at.get(*step).copied().unwrap_or(0).max(latest);
-        times.push(latest);
-        steps.push(lines.get_mut(*step).map(std::mem::take).unwrap_or_default());
+fn assemble_in_order(
+    order: &[usize],
+    mut steps: Vec<Lines>,
+    at: &[u64],
+    mut found: Vec<Found>,
+    name: &str,
+) -> Result<Run, PictureError> {
+    let (mut places, mut timed, mut latest) = (vec![0; order.len()], Vec::new(), 0);
+    for (place, &step) in order.iter().enumerate() {
+        places[step] = place;
+        latest = at[step].max(latest);
+        timed.push((latest, std::mem::take(&mut steps[step])));
     }
-    for it in &mut found {
-        for end in [&mut it.from.1, &mut it.to.1] {
-            *end = end.and_then(|step| places.get(step).copied());
-        }
+    for step in found.iter_mut().flat_map(|it| [&mut it.from.1, &mut it.to.1]).flatten() {
+        *step = places[*step];
     }
     found.sort_by_key(|it| (it.from.1.or(it.to.1), it.to.1));
-    Parts { kind: Kind::Processes, steps, at: times, found, uncertainty: Vec::new() }
+    assemble(Kind::Processes, timed, found, name)
 }
 
 #[cfg(test)]
@@ -215,9 +171,8 @@ mod tests {
         let mut text =
             format!("{{\"at\":0,\"node\":{node},\"event\":\"Start\",\"life\":1,\"unix_nanos\":{origin}}}\n");
         for (at, event, peer, term) in events {
-            let input = if *event == "Send" { "Wake" } else { "" };
-            if !input.is_empty() {
-                text.push_str(&format!("{{\"at\":{at},\"node\":{node},\"event\":\"{input}\"}}\n"));
+            if *event == "Send" {
+                text.push_str(&format!("{{\"at\":{at},\"node\":{node},\"event\":\"Wake\"}}\n"));
             }
             text.push_str(&format!(
                 "{{\"at\":{at},\"node\":{node},\"event\":\"{event}\",\"peer\":{peer},\"message\":{{\"kind\":\"Vote\",\"term\":{term}}}}}\n\

@@ -1,8 +1,9 @@
 //! Reads a trace and creates a run.
 
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{BufRead, BufReader};
-use std::path::Path;
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
 
 use synod_transport::trace::{Line, ReadError, StepPart, Value, read, step_part};
 
@@ -16,24 +17,12 @@ use crate::steps::{Lines, kind_of, steps};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PictureError {
-    /// A file or folder cannot be read.
-    #[error("{path}: {error}")]
-    Io {
-        /// The file or folder.
-        path: String,
-        /// The error.
-        #[source]
-        error: std::io::Error,
-    },
-    /// A line is invalid.
-    #[error("{path}: {error}")]
-    Trace {
-        /// The file.
-        path: String,
-        /// The line and the error.
-        #[source]
-        error: ReadError,
-    },
+    /// This file or folder cannot be read.
+    #[error("{0}: {1}")]
+    Io(PathBuf, #[source] std::io::Error),
+    /// A line of this file is invalid.
+    #[error("{0}: {1}")]
+    Trace(PathBuf, #[source] ReadError),
     /// The trace is empty.
     #[error("{0}: nothing happened in this trace")]
     Empty(String),
@@ -47,10 +36,8 @@ pub enum PictureError {
 /// # Errors
 /// If it is not a trace, or is empty.
 pub fn read_file(path: &Path) -> Result<Run, PictureError> {
-    let name = path.display().to_string();
-    let file = File::open(path).map_err(|error| PictureError::Io { path: name.clone(), error })?;
-    let (lines, cut) = lines_of(BufReader::new(file), &name)?;
-    let mut run = read_lines(lines, &name)?;
+    let (lines, cut) = lines_of(path)?;
+    let mut run = read_lines(lines, &path.display().to_string())?;
     if cut {
         run.notes.push("The trace is cut off: its writer was killed.".to_owned());
     }
@@ -58,13 +45,14 @@ pub fn read_file(path: &Path) -> Result<Run, PictureError> {
 }
 
 /// The lines of a trace, and whether it was cut off.
-pub(crate) fn lines_of(input: impl BufRead, name: &str) -> Result<(Vec<Line>, bool), PictureError> {
+pub(crate) fn lines_of(path: &Path) -> Result<(Vec<Line>, bool), PictureError> {
+    let file = File::open(path).map_err(|error| PictureError::Io(path.to_owned(), error))?;
     let (mut lines, mut cut) = (Vec::new(), false);
-    for line in read(input) {
+    for line in read(BufReader::new(file)) {
         match line {
             Ok(line) => lines.push(line),
             Err(error) if error.is_cut() => cut = true,
-            Err(error) => return Err(PictureError::Trace { path: name.to_owned(), error }),
+            Err(error) => return Err(PictureError::Trace(path.to_owned(), error)),
         }
     }
     Ok((lines, cut))
@@ -79,32 +67,24 @@ pub fn read_lines(lines: Vec<Line>, name: &str) -> Result<Run, PictureError> {
     let steps = steps(lines, kind);
     let at: Vec<u64> = steps.iter().map(|step| step.first().map_or(0, |line| line.at)).collect();
     let found = flights(&steps, &at, Order::Any);
-    assemble(Parts { kind, steps, at, found, uncertainty: Vec::new() }, name)
+    assemble(kind, at.into_iter().zip(steps).collect(), found, name)
 }
 
-/// The parts of a run.
-pub(crate) struct Parts {
-    pub(crate) kind: Kind,
-    pub(crate) steps: Vec<Lines>,
-    pub(crate) at: Vec<u64>,
-    pub(crate) found: Vec<Found>,
-    /// The uncertainty of the clock of each node.
-    pub(crate) uncertainty: Vec<(u64, u64)>,
-}
-
-pub(crate) fn assemble(parts: Parts, name: &str) -> Result<Run, PictureError> {
-    let Parts { kind, steps, at, found, uncertainty } = parts;
-    if steps.is_empty() {
-        return Err(PictureError::Empty(name.to_owned()));
-    }
-    let mut run = Run { kind, lanes: lanes(&steps, &uncertainty), ..Run::default() };
-    let begin = at.iter().copied().min().unwrap_or(0);
+/// Creates a run from the time and the lines of each step, and the messages between them.
+pub(crate) fn assemble(
+    kind: Kind,
+    steps: Vec<(u64, Lines)>,
+    found: Vec<Found>,
+    name: &str,
+) -> Result<Run, PictureError> {
+    let begin = steps.iter().map(|(at, _)| *at).min().ok_or_else(|| PictureError::Empty(name.to_owned()))?;
+    let mut run = Run { kind, lanes: lanes(steps.iter().flat_map(|(_, lines)| lines)), ..Run::default() };
     // Events of the network become arrows.
     let mut places = Vec::with_capacity(steps.len());
-    for (lines, at) in steps.into_iter().zip(at) {
+    for (at, lines) in steps {
         let first = lines.first();
         let kept = first.is_some_and(|line| !matches!(line.event.as_str(), "Drop" | "Duplicate"));
-        let lane = first.and_then(|line| lane_of(&run.lanes, line));
+        let lane = first.and_then(|line| lane_of(&run.lanes, whose(line)));
         places.push(kept.then_some(run.steps.len()));
         let number = places.len();
         if let (true, Some(lane)) = (kept, lane) {
@@ -112,7 +92,7 @@ pub(crate) fn assemble(parts: Parts, name: &str) -> Result<Run, PictureError> {
         }
     }
     for Found { from, to, mut arrow } in found {
-        let node = |id: u64| run.lanes.iter().position(|lane| lane.kind == LaneKind::Node && lane.id == id);
+        let node = |id: u64| lane_of(&run.lanes, (LaneKind::Node, id));
         let (Some(sender), Some(receiver)) = (node(from.0), node(to.0)) else { continue };
         let step = |step: Option<usize>| step.and_then(|step| places.get(step).copied().flatten());
         (arrow.from, arrow.to) = ((sender, step(from.1)), (receiver, step(to.1)));
@@ -138,32 +118,24 @@ fn is_cut(step: &Step) -> bool {
 }
 
 /// Everyone who occurs in the trace.
-fn lanes(steps: &[Lines], uncertainty: &[(u64, u64)]) -> Vec<Lane> {
-    let mut all: Vec<(LaneKind, u64)> = Vec::new();
-    for line in steps.iter().flatten() {
-        let own = whose(line);
-        let peer = line.peer.filter(|peer| *peer > 0).map(|peer| (LaneKind::Node, peer));
-        for lane in [Some(own), peer].into_iter().flatten() {
-            if !all.contains(&lane) {
-                all.push(lane);
-            }
-        }
+fn lanes<'a>(lines: impl Iterator<Item = &'a Line>) -> Vec<Lane> {
+    let mut all = BTreeSet::new();
+    for line in lines {
+        all.insert(whose(line));
+        all.extend(line.peer.filter(|peer| *peer > 0).map(|peer| (LaneKind::Node, peer)));
     }
-    all.sort_unstable();
     let lane = |(kind, id)| {
         let name = match kind {
             LaneKind::Node => format!("node {id}"),
             LaneKind::Client => format!("client {id}"),
             LaneKind::World => "network".to_owned(),
         };
-        let known = uncertainty.iter().find(|(node, _)| kind == LaneKind::Node && *node == id);
-        Lane { kind, id, name, uncertainty: known.map_or(0, |(_, nanos)| *nanos) }
+        Lane { kind, id, name, uncertainty: 0 }
     };
     all.into_iter().map(lane).collect()
 }
 
-fn lane_of(lanes: &[Lane], line: &Line) -> Option<usize> {
-    let own = whose(line);
+fn lane_of(lanes: &[Lane], own: (LaneKind, u64)) -> Option<usize> {
     lanes.iter().position(|lane| (lane.kind, lane.id) == own)
 }
 

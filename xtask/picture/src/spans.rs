@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use synod_transport::trace::{Line, Value};
 
+use crate::brief::pair;
 use crate::run::{DiskWrite, Kind, LaneKind, Lasting, Run, Span, WriteEnd};
 
 /// Finds these states in the steps.
@@ -26,8 +27,7 @@ pub(crate) fn find(run: &mut Run) {
     }
     run.steps = steps;
     // States that began but did not end.
-    let rest = open.spans.into_values();
-    run.spans.extend(rest);
+    run.spans.extend(open.spans.into_values());
     run.spans.sort_by_key(|span| (span.from, span.lane));
     run.writes.extend(open.writes.into_values().flatten());
     run.writes.sort_by_key(|write| (write.from, write.lane));
@@ -80,23 +80,15 @@ impl Open {
             "Resume" => self.end(run, lane, at, &Slot::Paused),
             "Write" => {
                 let id = line.get("id").and_then(Value::as_number).unwrap_or(0);
-                self.writes.entry(lane).or_default().push(DiskWrite {
-                    lane,
-                    from: at,
-                    to: None,
-                    end: WriteEnd::Open,
-                    id,
-                });
+                let write = DiskWrite { lane, from: at, to: None, end: WriteEnd::Open, id };
+                self.writes.entry(lane).or_default().push(write);
             }
             "Persisted" => {
                 let through = line.get("through").and_then(Value::as_number).unwrap_or(0);
                 let writes = self.writes.entry(lane).or_default();
                 let done = writes.iter().take_while(|write| write.id <= through).count();
-                run.writes.extend(writes.drain(..done).map(|write| DiskWrite {
-                    to: Some(at),
-                    end: WriteEnd::Synced,
-                    ..write
-                }));
+                let synced = |write| DiskWrite { to: Some(at), end: WriteEnd::Synced, ..write };
+                run.writes.extend(writes.drain(..done).map(synced));
             }
             _ => {}
         }
@@ -125,13 +117,9 @@ impl Open {
             "Partition" => {
                 let kind = line.get("kind").and_then(Value::as_text).unwrap_or("partition");
                 let cut = cuts(line);
-                let nothing = cut.is_empty();
-                let what = Lasting::Cut(if nothing {
-                    format!("{kind} (cuts nothing)")
-                } else {
-                    format!("{kind}: {cut}")
-                });
-                self.begin(run, lane, at, Slot::Cut(String::new()), what);
+                let text =
+                    if cut.is_empty() { format!("{kind} (cuts nothing)") } else { format!("{kind}: {cut}") };
+                self.begin(run, lane, at, Slot::Cut(String::new()), Lasting::Cut(text));
             }
             "LinkDown" | "LinkUp" => {
                 let cut = format!("{}–{}", line.node, line.peer.unwrap_or(0));
@@ -176,10 +164,6 @@ impl Open {
 /// Writes `1→2 2→1` as `1–2`.
 fn cuts(line: &Line) -> String {
     let list = line.get("cut").and_then(Value::as_list).unwrap_or_default();
-    let pair = |value: &Value| {
-        let pair = value.as_list()?;
-        Some((pair.first()?.as_number()?, pair.get(1)?.as_number()?))
-    };
     let cut: Vec<(u64, u64)> = list.iter().filter_map(pair).collect();
     let shown = cut.iter().filter_map(|(from, to)| {
         let both = cut.contains(&(*to, *from));

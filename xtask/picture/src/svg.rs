@@ -1,11 +1,13 @@
 //! Draws a run as a picture, with the JavaScript code of the page.
 
-use rquickjs::{Context, Function, Runtime};
+use rquickjs::{CatchResultExt as _, Context, Function, Runtime};
 use serde_json::json;
 
 use crate::page::{DRAW_JS, Look, PICTURE_CSS, data};
 use crate::read::PictureError;
 use crate::run::Run;
+
+const DRAW_ALONE: &str = "(data, frame, style) => Picture.alone(JSON.parse(data), JSON.parse(frame), style)";
 
 /// The part of a run to draw.
 #[derive(Clone, Debug)]
@@ -45,18 +47,9 @@ pub fn svg(run: &Run, look: &Look, frame: &Frame) -> Result<String, PictureError
     let runtime = Runtime::new().map_err(failed)?;
     let context = Context::full(&runtime).map_err(failed)?;
     context.with(|context| {
-        let drawn =
-            context.eval::<(), _>(format!("{DRAW_JS}\nglobalThis.Picture = Picture;")).and_then(|()| {
-                let draw: Function<'_> = context.eval(
-                    "(data, frame, style) => Picture.alone(JSON.parse(data), JSON.parse(frame), style)",
-                )?;
-                draw.call::<_, String>((data, frame.to_string(), plain_style()))
-            });
-        drawn.map_err(|error| {
-            let caught = context.catch();
-            let said = caught.as_exception().map(ToString::to_string);
-            PictureError::Drawing(said.unwrap_or_else(|| error.to_string()))
-        })
+        let draw = context.eval::<Function<'_>, _>(format!("{DRAW_JS}\n{DRAW_ALONE}"));
+        let drawn = draw.and_then(|draw| draw.call((data, frame.to_string(), plain_style())));
+        drawn.catch(&context).map_err(|error| PictureError::Drawing(error.to_string()))
     })
 }
 

@@ -4,65 +4,38 @@ use std::collections::BTreeSet;
 
 use synod_picture::Run;
 
-/// The direct causes and effects of each step.
-#[derive(Clone, Debug)]
-pub(crate) struct Causes {
-    causes: Vec<Vec<usize>>,
-    effects: Vec<Vec<usize>>,
-}
+/// Each direct cause with its effect, in the order of the causes. A cause comes before its effect, so one pass follows all chains.
+pub(crate) struct Causes(BTreeSet<(usize, usize)>);
 
 impl Causes {
     /// Finds them in a run. A step can be caused by the previous step of its lane, a message, or the call of a client.
     pub(crate) fn of(run: &Run) -> Self {
-        let count = run.steps.len();
-        let mut all = Self { causes: vec![Vec::new(); count], effects: vec![Vec::new(); count] };
         let mut last = vec![None; run.lanes.len()];
-        for (at, step) in run.steps.iter().enumerate() {
-            if let Some(before) = last.get_mut(step.lane).and_then(|last| last.replace(at)) {
-                all.add(before, at);
-            }
-        }
-        for arrow in &run.arrows {
-            if let (Some(from), Some(to)) = (arrow.from.1, arrow.to.1) {
-                all.add(from, to);
-            }
-        }
-        for (from, to) in &run.links {
-            all.add(*from, *to);
-        }
-        all
+        let steps =
+            run.steps.iter().enumerate().filter_map(|(at, it)| Some((last[it.lane].replace(at)?, at)));
+        let messages = run.arrows.iter().filter_map(|arrow| arrow.from.1.zip(arrow.to.1));
+        Self(steps.chain(messages).chain(run.links.iter().copied()).filter(|(from, to)| from < to).collect())
     }
 
     /// All steps that happened before this one.
     pub(crate) fn past(&self, step: usize) -> BTreeSet<usize> {
-        walk(&self.causes, step)
+        follow(self.0.iter().rev().map(|(cause, effect)| (*effect, *cause)), step)
     }
 
     /// All steps that happened after this one.
     pub(crate) fn future(&self, step: usize) -> BTreeSet<usize> {
-        walk(&self.effects, step)
-    }
-
-    fn add(&mut self, from: usize, to: usize) {
-        if let (true, Some(causes), Some(effects)) =
-            (from < to, self.causes.get_mut(to), self.effects.get_mut(from))
-        {
-            causes.push(from);
-            effects.push(to);
-        }
+        follow(self.0.iter().copied(), step)
     }
 }
 
-fn walk(ways: &[Vec<usize>], from: usize) -> BTreeSet<usize> {
-    let (mut seen, mut open) = (BTreeSet::new(), vec![from]);
-    while let Some(step) = open.pop() {
-        for next in ways.get(step).into_iter().flatten() {
-            if seen.insert(*next) {
-                open.push(*next);
-            }
+fn follow(edges: impl Iterator<Item = (usize, usize)>, start: usize) -> BTreeSet<usize> {
+    let mut reached = BTreeSet::new();
+    for (from, to) in edges {
+        if from == start || reached.contains(&from) {
+            reached.insert(to);
         }
     }
-    seen
+    reached
 }
 
 #[cfg(test)]
