@@ -65,25 +65,9 @@ enum Name {
 }
 
 impl Name {
-    /// The feature of this package that has the benchmarks.
-    const fn feature(self) -> &'static str {
-        match self {
-            Self::Clock => "clock",
-            Self::Cluster => "cluster",
-            Self::Footprint => "footprint",
-            Self::Groups => "groups",
-            Self::Idgen => "idgen",
-            Self::Large => "large",
-            Self::Lease => "lease",
-            Self::Locks => "locks",
-            Self::Membership => "membership",
-            Self::Node => "node",
-            Self::Paxos | Self::Raft => "raft",
-            Self::Runtime => "runtime",
-            Self::Sqlite => "sqlite",
-            Self::Transport => "transport",
-            Self::Wal => "wal",
-        }
+    /// The feature of this package that has the benchmarks. Their program is `bench-FEATURE`.
+    fn feature(self) -> String {
+        if self == Self::Paxos { "raft".to_owned() } else { format!("{self:?}").to_lowercase() }
     }
 
     /// Printed above the tables.
@@ -152,95 +136,58 @@ impl Name {
     }
 
     /// The programs that measure it.
-    fn runs<'a>(self, args: &'a Args) -> Vec<Run<'a>> {
-        let mut flags = Vec::new();
-        if args.effort.quick {
-            flags.push("--quick");
-        }
-        if args.effort.long {
-            flags.push("--long");
-        }
-        let run = |binary, more: &[&'static str]| Run {
-            binary,
+    fn runs(self, args: &Args) -> Vec<Run<'_>> {
+        let run = |more: &[&'static str]| Run {
+            binary: format!("bench-{}", self.feature()),
             features: self.feature(),
-            flags: [&flags, more].concat(),
-            keep_memory: false,
+            flags: [&self.flags(args), more].concat(),
         };
-        let with_etcd = |mut run: Run<'a>| {
-            run.flags.extend(args.etcd.iter().flat_map(|etcd| ["--etcd", etcd]));
-            run
-        };
-        let with_only = |mut run: Run<'a>| {
-            run.flags.extend(args.only.iter().flat_map(|only| ["--only", only]));
-            run
-        };
-        let mut runs = match self {
-            Self::Clock => vec![run("bench-clock", &[])],
-            Self::Cluster => vec![with_only(with_etcd(run("bench-cluster", &[])))],
-            Self::Idgen => {
-                let fast = Run { features: "idgen-fast-rng", ..run("bench-idgen", &["--random"]) };
-                vec![run("bench-idgen", &[]), fast]
-            }
-            Self::Footprint => vec![with_only(with_etcd(run("bench-footprint", &[])))],
-            Self::Groups => vec![run("bench-groups", &[])],
-            Self::Large => vec![run("bench-large", &[])],
-            Self::Lease => vec![run("bench-lease", &[])],
-            Self::Locks => vec![with_etcd(run("bench-locks", &[]))],
-            Self::Membership => vec![run("bench-membership", &[])],
-            Self::Node => vec![run("bench-node", &[])],
-            Self::Paxos => vec![run("bench-raft", &["--paxos"]), run("bench-raft-allocations", &["--paxos"])],
-            Self::Raft => {
-                let kept = Run { keep_memory: true, ..run("bench-raft", &["--memory-kept"]) };
-                vec![run("bench-raft", &[]), run("bench-raft-allocations", &[]), kept]
-            }
-            Self::Runtime => vec![run("bench-runtime", &[])],
-            Self::Sqlite => {
-                let mut run = with_only(run("bench-sqlite", &[]));
-                run.flags.extend(args.database_mb.iter().flat_map(|size| ["--database-mb", size]));
-                vec![run]
-            }
-            Self::Transport => vec![run("bench-transport", &[])],
-            Self::Wal => vec![run("bench-wal", &[])],
-        };
-        if args.instructions {
-            match self {
-                Self::Clock => runs.push(run("bench-clock", &["--instructions"])),
-                Self::Paxos => runs.push(run("bench-raft", &["--paxos", "--instructions"])),
-                Self::Raft => runs.push(run("bench-raft", &["--instructions"])),
-                _ => {}
-            }
+        let allocations = Run { binary: "bench-raft-allocations".to_owned(), ..run(&[]) };
+        let mut runs = vec![run(&[])];
+        match self {
+            Self::Idgen => runs.push(Run { features: "idgen-fast-rng".to_owned(), ..run(&["--random"]) }),
+            Self::Paxos => runs.push(allocations),
+            Self::Raft => runs.extend([allocations, run(&[MEMORY_KEPT])]),
+            _ => {}
+        }
+        if args.instructions && matches!(self, Self::Clock | Self::Paxos | Self::Raft) {
+            runs.push(run(&["--instructions"]));
         }
         runs
     }
+
+    /// The flags that all its programs get.
+    fn flags(self, args: &Args) -> Vec<&str> {
+        let mut flags = Vec::new();
+        flags.extend(args.effort.quick.then_some("--quick"));
+        flags.extend(args.effort.long.then_some("--long"));
+        if matches!(self, Self::Cluster | Self::Footprint | Self::Locks) {
+            flags.extend(args.etcd.iter().flat_map(|etcd| ["--etcd", etcd]));
+        }
+        if matches!(self, Self::Cluster | Self::Footprint | Self::Sqlite) {
+            flags.extend(args.only.iter().flat_map(|only| ["--only", only]));
+        }
+        match self {
+            Self::Paxos => flags.push("--paxos"),
+            Self::Sqlite => flags.extend(args.database_mb.iter().flat_map(|size| ["--database-mb", size])),
+            _ => {}
+        }
+        flags
+    }
 }
+
+/// In a run with this flag, the C library's allocator returns no memory to the system.
+const MEMORY_KEPT: &str = "--memory-kept";
 
 /// A program to run.
 struct Run<'a> {
-    binary: &'static str,
-    features: &'static str,
+    binary: String,
+    features: String,
     flags: Vec<&'a str>,
-    /// Tells the C library's allocator to return no memory to the system.
-    keep_memory: bool,
 }
 
 fn main() -> Result<()> {
-    measure(&Args::parse())
-}
-
-/// The chosen primitive, or all that need no more than a Rust and a C compiler.
-fn names(args: &Args) -> Vec<Name> {
-    let is_default = |name: &Name| {
-        !matches!(
-            name,
-            Name::Cluster | Name::Footprint | Name::Groups | Name::Large | Name::Locks | Name::Sqlite
-        )
-    };
-    let all = || Name::value_variants().iter().copied().filter(is_default).collect();
-    args.name.map_or_else(all, |name| vec![name])
-}
-
-/// Runs the benchmarks and prints their tables.
-fn measure(args: &Args) -> Result<()> {
+    let args = &Args::parse();
     let create =
         |path: &PathBuf| File::create(path).with_context(|| format!("can't create {}", path.display()));
     let mut json = args.json.as_ref().map(create).transpose()?.map(BufWriter::new);
@@ -266,19 +213,31 @@ fn measure(args: &Args) -> Result<()> {
     Ok(())
 }
 
+/// The chosen primitive, or all that need no more than a Rust and a C compiler.
+fn names(args: &Args) -> Vec<Name> {
+    let is_default = |name: &Name| {
+        !matches!(
+            name,
+            Name::Cluster | Name::Footprint | Name::Groups | Name::Large | Name::Locks | Name::Sqlite
+        )
+    };
+    let all = || Name::value_variants().iter().copied().filter(is_default).collect();
+    args.name.map_or_else(all, |name| vec![name])
+}
+
 /// Runs a program, and returns its output and its exit status.
 fn output(run: &Run<'_>) -> Result<(String, ExitStatus)> {
-    let binary = run.binary;
+    let binary = &run.binary;
     let mut command = cargo();
     command
         .args(["run", "--quiet", "--profile", "bench", "--package", "synod-benches"])
-        .args(["--features", run.features, "--bin", binary, "--"])
+        .args(["--features", &run.features, "--bin", binary, "--"])
         .args(&run.flags)
         .stderr(Stdio::inherit());
-    if matches!(run.features, "cluster" | "locks") && std::env::var_os("PROTOC").is_none() {
+    if matches!(&*run.features, "cluster" | "locks") && std::env::var_os("PROTOC").is_none() {
         command.env("PROTOC", xtask::tools::protoc()?);
     }
-    if run.keep_memory {
+    if run.flags.contains(&MEMORY_KEPT) {
         command.env("GLIBC_TUNABLES", "glibc.malloc.mmap_max=0:glibc.malloc.trim_threshold=17179869184");
     }
     let output = command.output().context("can't start cargo")?;

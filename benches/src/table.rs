@@ -8,31 +8,23 @@ use crate::figure::{Figure, Parameters};
 /// column that shows the ratio of each line's first metric to that crate's.
 pub fn render(figures: &[Figure]) -> String {
     let mut out = String::new();
-    for Table { bench, parameters, figures } in tables(figures) {
+    for table @ (bench, parameters) in distinct(figures.iter().map(|it| (&it.bench, &it.parameters))) {
+        let own: Vec<_> = figures.iter().filter(|it| (&it.bench, &it.parameters) == table).collect();
         let _ = writeln!(out, "\n{bench}: {}\n", describe(parameters));
-        align(&cells(&figures), &mut out);
+        align(&cells(&own), &mut out);
     }
     out
 }
 
-/// The figures of one benchmark with one set of parameters.
-struct Table<'a> {
-    bench: &'a str,
-    parameters: &'a Parameters,
-    figures: Vec<&'a Figure>,
-}
-
-/// Groups the figures, in order of appearance.
-fn tables(figures: &[Figure]) -> Vec<Table<'_>> {
-    let mut tables: Vec<Table<'_>> = Vec::new();
-    for figure in figures {
-        let (bench, parameters) = (figure.bench.as_str(), &figure.parameters);
-        match tables.iter_mut().find(|table| (table.bench, table.parameters) == (bench, parameters)) {
-            Some(table) => table.figures.push(figure),
-            None => tables.push(Table { bench, parameters, figures: vec![figure] }),
+/// Each item once, in order of appearance.
+fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
+    let mut distinct = Vec::new();
+    for item in items {
+        if !distinct.contains(&item) {
+            distinct.push(item);
         }
     }
-    tables
+    distinct
 }
 
 fn describe(parameters: &Parameters) -> String {
@@ -42,41 +34,24 @@ fn describe(parameters: &Parameters) -> String {
 
 /// The cells of a table, starting with the header.
 fn cells(figures: &[&Figure]) -> Vec<Vec<String>> {
-    let mut metrics: Vec<String> = Vec::new();
-    let mut implementations: Vec<&str> = Vec::new();
-    let mut references: Vec<(&str, f64)> = Vec::new();
-    for figure in figures {
-        let metric = column(figure);
-        if !metrics.contains(&metric) {
-            metrics.push(metric);
-        }
-        if !implementations.contains(&figure.implementation.as_str()) {
-            implementations.push(&figure.implementation);
-        }
-        let first = metrics.first().is_some_and(|first| *first == column(figure));
-        // Two programs may measure the same crate. The first one is the reference.
-        let known = references.iter().any(|(name, _)| *name == figure.implementation);
-        if figure.is_ours() && first && !known {
-            references.push((&figure.implementation, figure.value));
-        }
-    }
+    let metrics = distinct(figures.iter().map(|it| column(it)));
+    // Two programs may measure the same crate. The first one counts.
     let value = |implementation: &str, metric: &str| {
-        figures
-            .iter()
-            .find(|it| it.implementation == implementation && column(it) == metric)
-            .map(|it| it.value)
+        let figure = figures.iter().find(|it| it.implementation == implementation && column(it) == metric);
+        figure.map(|it| it.value)
     };
+    let first = |implementation: &str| value(implementation, metrics.first()?);
+    let ours = figures.iter().filter(|it| it.is_ours() && metrics.first() == Some(&column(it)));
+    let references = distinct(ours.map(|it| &it.implementation));
     let mut header = vec!["implementation".to_owned()];
     header.extend(metrics.iter().cloned());
-    header.extend(references.iter().map(|(name, _)| format!("× {name}")));
+    header.extend(references.iter().map(|name| format!("× {name}")));
     let mut rows = vec![header];
-    for implementation in implementations {
-        let mut row = vec![implementation.to_owned()];
-        row.extend(metrics.iter().map(|metric| value(implementation, metric).map_or("".to_owned(), short)));
-        let first = metrics.first().and_then(|metric| value(implementation, metric));
-        row.extend(
-            references.iter().map(|(_, reference)| first.map_or("".to_owned(), |it| short(it / reference))),
-        );
+    for implementation in distinct(figures.iter().map(|it| &it.implementation)) {
+        let values = metrics.iter().map(|metric| value(implementation, metric));
+        let ratios = references.iter().map(|reference| Some(first(implementation)? / first(reference)?));
+        let mut row = vec![implementation.clone()];
+        row.extend(values.chain(ratios).map(|value| value.map(short).unwrap_or_default()));
         rows.push(row);
     }
     rows

@@ -11,15 +11,15 @@ use synod::{App, Authority, Client, Consistency, Node, Remote, Replica, Start, T
 use synod_benches::cluster::processes::data_directory;
 use synod_benches::figure::{Row, write_all};
 use synod_benches::measure::{Effort, median};
-use synod_kit::load::{self, Caller};
+use synod_kit::load::{Caller, Round};
 
 /// Prints each figure as a line of JSON.
 #[derive(Parser, Debug)]
 struct Args {
     #[command(flatten)]
     effort: Effort,
-    /// How many tasks call at the same time [default: 1, 100, 1000, 4000, 10000 and 20000].
-    #[arg(long)]
+    /// How many tasks call at the same time.
+    #[arg(long, default_values_t = [1, 100, 1000, 4000, 10_000, 20_000])]
     callers: Vec<u64>,
 }
 
@@ -38,9 +38,11 @@ impl App for Counter {
 
 type CounterNode = Node<Replica<Counter>>;
 
-/// What one round has measured.
-struct Round {
-    rate: f64,
+/// What the rounds of one case have measured.
+#[derive(Default)]
+struct Rounds {
+    rates: Vec<f64>,
+    /// The most in any round.
     entries_per_command: f64,
     errors: u64,
 }
@@ -70,31 +72,20 @@ async fn main() -> Result<()> {
         (_, true) => (9, Duration::from_secs(3)),
         _ => (5, Duration::from_secs(1)),
     };
-    let callers =
-        if args.callers.is_empty() { vec![1, 100, 1000, 4000, 10_000, 20_000] } else { args.callers };
-    let mut rounds = BTreeMap::<_, Vec<Round>>::new();
+    let mut rounds = BTreeMap::<_, Rounds>::new();
     // All cases take turns, so that a slow minute of the machine hits all of them.
-    for callers in callers.iter().copied().cycle().take(count * callers.len()) {
+    for callers in args.callers.repeat(count) {
         for (name, leader, client) in &clients {
             leader.admin().transfer(Some(leader.identity().id.get())).await?;
-            rounds
-                .entry((callers, name.as_str()))
-                .or_default()
-                .push(measure(leader, client, callers, time).await?);
+            measure(leader, client, callers, time, rounds.entry((callers, name)).or_default()).await?;
         }
     }
     let mut figures = Vec::new();
     for ((callers, name), rounds) in rounds {
-        let (row, all) = (Row::new("node", name).with("callers", callers), |figure: fn(&Round) -> f64| {
-            rounds.iter().map(figure)
-        });
-        figures.push(row.figure("commands", median(&all(|it| it.rate).collect::<Vec<_>>()), "1/s"));
-        figures.push(row.figure(
-            "log entries per command",
-            all(|it| it.entries_per_command).fold(0.0, f64::max),
-            "entries",
-        ));
-        figures.push(row.figure("errors", all(|it| it.errors as f64).sum(), "errors"));
+        let row = Row::new("node", name).with("callers", callers);
+        figures.push(row.figure("commands", median(&rounds.rates), "1/s"));
+        figures.push(row.figure("log entries per command", rounds.entries_per_command, "entries"));
+        figures.push(row.figure("errors", rounds.errors as f64, "errors"));
     }
     for node in &nodes {
         node.stop().await;
@@ -119,7 +110,8 @@ async fn measure(
     client: &Client<Counter>,
     callers: u64,
     time: Duration,
-) -> Result<Round> {
+    rounds: &mut Rounds,
+) -> Result<()> {
     let state = async || {
         anyhow::Ok((
             leader.read(Consistency::Linearizable, |counter| counter.0).await?,
@@ -128,16 +120,19 @@ async fn measure(
     };
     let (before, first) = state().await?;
     let users = (0..callers).map(|_| User { client: client.clone(), commands: 0, errors: 0 });
-    let round = load::Round { requests: 0, has_latencies: false, ..load::Round::new(time) };
+    let round = Round { requests: 0, has_latencies: false, ..Round::new(time) };
     let (sample, users) = round.run(users, || Ok([])).await?;
     let (commands, errors) = users.iter().fold((0, 0), |sum, it| (sum.0 + it.commands, sum.1 + it.errors));
-    let (rate, (after, last)) = (sample.throughput(), state().await.context("the final read")?);
+    let (after, last) = state().await.context("the final read")?;
     ensure!(
         (commands..=commands + errors).contains(&(after - before)),
         "{commands} commands have added {}",
         after - before
     );
-    Ok(Round { rate, entries_per_command: (last - first) as f64 / commands as f64, errors })
+    rounds.rates.push(sample.throughput());
+    rounds.entries_per_command = rounds.entries_per_command.max((last - first) as f64 / commands as f64);
+    rounds.errors += errors;
+    Ok(())
 }
 
 struct User {

@@ -7,12 +7,5 @@ use synod_benches::membership::report;
 
 /// Status 0 if all targets are met, 1 if one is missed, and 2 if something else went wrong.
 fn main() -> ExitCode {
-    match report::run(&report::Options::parse()) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::from(1),
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            ExitCode::from(2)
-        }
-    }
+    xtask::finish(report::run(&report::Options::parse()))
 }

@@ -5,7 +5,6 @@ mod machines;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -58,10 +57,7 @@ fn delay(from: usize, to: usize, rng: &mut Rng) -> Duration {
 }
 
 fn main() -> Result<()> {
-    let path = Options::parse().folder.join("quorums.md");
-    fs::write(&path, report(&choices()?)).with_context(|| format!("can't write {}", path.display()))?;
-    println!("wrote {}", path.display());
-    Ok(())
+    xtask::write_file(&Options::parse().folder.join("quorums.md"), &report(&choices()?))
 }
 
 fn choices() -> Result<Vec<Choice>> {

@@ -2,17 +2,17 @@
 //! report.
 
 use std::fmt::Write as _;
-use std::fs;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::Parser;
+use xtask::Verdict;
 
 use super::fleet::{Node, SECOND};
 use super::ours::Ours;
 use super::peer_foca::Peer;
 use super::scenarios::{Crash, Trouble, crashes, settled, slow_members, start};
-use crate::measure::number;
+use crate::measure::{greatest, least, number};
 
 /// Simulates groups that watch each other, and compares them with our targets. The same seeds give the same figures.
 #[derive(Parser, Debug)]
@@ -36,38 +36,33 @@ struct Target {
     is_met: bool,
 }
 
-/// A part of the report.
-struct Section {
+/// What was measured so far.
+#[derive(Default)]
+struct Report {
     targets: Vec<Target>,
+    /// What follows the summary.
     text: String,
 }
 
-/// Measures everything. Returns whether all targets are met.
-pub fn run(options: &Options) -> Result<bool> {
-    let mut sections = Vec::new();
-    for (name, measure) in [
-        ("crashes", detection as fn(bool) -> Result<Section>),
-        ("slow members", trouble),
-        ("starting groups", joining),
-    ] {
-        eprintln!("measuring {name}");
-        sections.push(measure(options.quick)?);
+/// Measures everything. The verdict says whether all targets are met.
+pub fn run(options: &Options) -> Result<Verdict> {
+    let mut report = Report::default();
+    detection(options.quick, &mut report)?;
+    trouble(options.quick, &mut report)?;
+    joining(options.quick, &mut report)?;
+    let Report { targets, text } = report;
+    let mut table = String::from("\n| | published | foca | ours |\n|---|---|---:|---:|\n");
+    for it in &targets {
+        writeln!(table, "| {} | {} | {} | {} |", it.what, it.published, it.foca, it.ours)?;
     }
-    let table = table(&sections);
     println!("{table}");
-    for it in sections.iter().flat_map(|section| &section.targets).filter(|it| !it.is_met) {
+    for it in targets.iter().filter(|it| !it.is_met) {
         println!("missed: {} is {}, but should be {}", it.what, it.ours, it.target);
     }
     if !options.quick {
-        let mut report = format!("{INTRODUCTION}{table}");
-        for section in &sections {
-            let _ = write!(report, "\n{}", section.text);
-        }
-        let path = options.folder.join("membership.md");
-        fs::write(&path, report).with_context(|| format!("can't write {}", path.display()))?;
-        println!("wrote {}", path.display());
+        xtask::write_file(&options.folder.join("membership.md"), &format!("{INTRODUCTION}{table}{text}"))?;
     }
-    Ok(sections.iter().flat_map(|it| &it.targets).all(|it| it.is_met))
+    Ok(if targets.iter().all(|it| it.is_met) { Verdict::Holds } else { Verdict::Broken })
 }
 
 const INTRODUCTION: &str = "# Failure detection
@@ -78,15 +73,8 @@ local networks (`new_lan`). Published figures come from the papers on SWIM (2002
 used other networks and hosts.
 ";
 
-fn table(sections: &[Section]) -> String {
-    let mut out = String::from("\n| | published | foca | ours |\n|---|---|---:|---:|\n");
-    for it in sections.iter().flat_map(|section| &section.targets) {
-        let _ = writeln!(out, "| {} | {} | {} | {} |", it.what, it.published, it.foca, it.ours);
-    }
-    out
-}
-
-fn detection(is_quick: bool) -> Result<Section> {
+fn detection(is_quick: bool, report: &mut Report) -> Result<()> {
+    eprintln!("measuring crashes");
     let sizes: &[u64] = if is_quick { &[8, 64] } else { &[8, 16, 32, 64, 125, 250, 500, 1000] };
     // Small groups are quick to simulate.
     let count = |nodes: u64| if is_quick { 500 } else { (40_000 / nodes).clamp(400, 2000) };
@@ -103,7 +91,7 @@ fn detection(is_quick: bool) -> Result<Section> {
         messages.push(quiet_messages(*nodes)?);
     }
     let is_near = |values: &[f64], goal: f64, most: f64| values.iter().all(|it| (it - goal).abs() <= most);
-    let targets = vec![
+    report.targets.extend([
         Target {
             what: format!("first detection of a crash [periods], N = {}", span(sizes)),
             published: "SWIM: 1.58, flat in N",
@@ -120,8 +108,8 @@ fn detection(is_quick: bool) -> Result<Section> {
             target: "2.0 ± 0.05",
             is_met: is_near(&messages, 2.0, 0.05),
         },
-    ];
-    Ok(Section { targets, text: DETECTION.into() })
+    ]);
+    Ok(write!(report.text, "\n{DETECTION}")?)
 }
 
 const DETECTION: &str = "## Crashes
@@ -147,40 +135,27 @@ fn quiet_messages(nodes: u64) -> Result<f64> {
 
 /// The same faults for three implementations.
 struct Comparison {
-    pause: u64,
-    slow: u64,
     plain: Trouble,
     ours: Trouble,
     foca: Trouble,
 }
 
-fn trouble(is_quick: bool) -> Result<Section> {
+fn trouble(is_quick: bool, report: &mut Report) -> Result<()> {
+    eprintln!("measuring slow members");
     let pauses: &[u64] = if is_quick { &[16] } else { &[1, 4, 16, 32] };
     let counts: &[u64] = if is_quick { &[16] } else { &[4, 16, 32] };
-    let runs = 1;
     let mut all = Vec::new();
+    write!(report.text, "\n{TROUBLE}")?;
     for (pause, slow) in pauses.iter().flat_map(|pause| counts.iter().map(|slow| (*pause, *slow))) {
-        all.push(Comparison {
-            pause,
-            slow,
-            plain: troubles::<Ours<false>>(slow, pause, runs)?,
-            ours: troubles::<Ours<true>>(slow, pause, runs)?,
-            foca: troubles::<Peer>(slow, pause, runs)?,
-        });
-    }
-    let mut text = String::from(TROUBLE);
-    for Comparison { pause, slow, plain, ours, foca } in &all {
+        let plain = slow_members::<Ours<false>>(GROUP, slow, pause * SECOND, 0)?;
+        let ours = slow_members::<Ours<true>>(GROUP, slow, pause * SECOND, 0)?;
+        let foca = slow_members::<Peer>(GROUP, slow, pause * SECOND, 0)?;
+        all.push(Comparison { plain, ours, foca });
         let [plain, ours, foca] = [plain, ours, foca].map(|it| it.wrong_verdicts);
-        let _ = writeln!(text, "| {pause} | {slow} | {plain} | {ours} | {foca} |");
+        writeln!(report.text, "| {pause} | {slow} | {plain} | {ours} | {foca} |")?;
     }
-    Ok(Section { targets: trouble_targets(&all), text })
-}
-
-/// Runs groups with different seeds.
-fn troubles<N: Node>(slow: u64, pause: u64, runs: u64) -> Result<Trouble> {
-    (0..runs).try_fold(Trouble::default(), |sum, seed| {
-        Ok(sum.and(slow_members::<N>(GROUP, slow, pause * SECOND, seed)?))
-    })
+    report.targets.extend(trouble_targets(&all));
+    Ok(())
 }
 
 fn trouble_targets(all: &[Comparison]) -> Vec<Target> {
@@ -225,31 +200,33 @@ The table adds up the verdicts of all nodes.
 |---:|---:|---:|---:|---:|
 ";
 
-fn joining(is_quick: bool) -> Result<Section> {
+fn joining(is_quick: bool, report: &mut Report) -> Result<()> {
+    eprintln!("measuring starting groups");
     let sizes: &[u64] = if is_quick { &[100, 300] } else { &[125, 250, 500, 1000, 2000] };
     let most = sizes.last().copied().unwrap_or_default();
-    let mut text = String::from(JOINING);
+    let text = &mut report.text;
+    write!(text, "\n{JOINING}")?;
     let mut seconds = 0.0;
     for nodes in sizes {
         let one = start::<Ours<true>>(*nodes, 1)?;
-        let _ = write!(text, "| {nodes} | {:.1} | {:.1} |", one.seconds, one.seed_megabytes);
+        write!(text, "| {nodes} | {:.1} | {:.1} |", one.seconds, one.seed_megabytes)?;
         seconds = one.seconds;
         if *nodes <= MOST_PEERS {
             let other = start::<Peer>(*nodes, 1)?;
-            let _ = writeln!(text, " {:.1} | {:.1} |", other.seconds, other.seed_megabytes);
+            writeln!(text, " {:.1} | {:.1} |", other.seconds, other.seed_megabytes)?;
         } else {
             text.push_str(" | |\n");
         }
     }
-    let target = Target {
+    report.targets.push(Target {
         what: format!("{most} nodes join through one seed [s]"),
         published: "memberlist: 95, Rapid: 41 to 48",
         foca: String::new(),
         ours: format!("{seconds:.1}"),
         target: "at most 41",
         is_met: seconds <= 41.0,
-    };
-    Ok(Section { targets: vec![target], text })
+    });
+    Ok(())
 }
 
 /// The largest group of `foca` that is started here.
@@ -273,7 +250,5 @@ fn span(sizes: &[u64]) -> String {
 }
 
 fn range(values: &[f64]) -> String {
-    let most = values.iter().copied().fold(f64::MIN, f64::max);
-    let least = values.iter().copied().fold(f64::MAX, f64::min);
-    format!("{least:.2} to {most:.2}")
+    format!("{:.2} to {:.2}", least(values), greatest(values))
 }

@@ -80,23 +80,12 @@ pub fn start<N: Node>(nodes: u64, seed: u64) -> Result<Start> {
 }
 
 /// What a group did while some of its members were slow.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub struct Trouble {
     /// How often a node declared a healthy one dead.
     pub wrong_verdicts: u64,
     /// All messages.
     pub messages: u64,
-}
-
-impl Trouble {
-    /// The sum of two groups.
-    #[must_use]
-    pub fn and(self, other: Self) -> Self {
-        Self {
-            wrong_verdicts: self.wrong_verdicts + other.wrong_verdicts,
-            messages: self.messages + other.messages,
-        }
-    }
 }
 
 /// Some nodes can send and receive only for a moment, again and again, for two minutes.

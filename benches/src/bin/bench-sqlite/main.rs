@@ -5,6 +5,7 @@ mod node;
 mod timers;
 mod workload;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -75,23 +76,19 @@ fn inserts(data: &Path, effort: Effort) -> Result<Vec<Figure>> {
         ("hiqlite", Cluster::hiqlite(&hiqlite, &data.join("hiqlite"), &["immediate"])?),
         ("hiqlite, syncs every 200 ms", Cluster::hiqlite(&hiqlite, &data.join("lazy"), &["interval_200"])?),
     ];
-    let mut samples = Vec::new();
+    let mut samples = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
     for callers in CALLERS.into_iter().cycle().take(rounds * CALLERS.len()) {
-        for (name, cluster) in &mut clusters {
+        for (place, (name, cluster)) in clusters.iter_mut().enumerate() {
             let (rate, cpu_us) = cluster.round(Request { callers, time }).context(*name)?;
             eprintln!("{name}, {callers} callers: {rate:.0} inserts/s, {cpu_us:.0} µs each");
-            samples.push(((callers, *name), rate, cpu_us));
+            samples.entry((callers, place, *name)).or_default().extend([(rate, cpu_us)]);
         }
     }
     let mut figures = Vec::new();
-    for callers in CALLERS {
-        for (name, _) in &clusters {
-            let own = samples.iter().filter(|it| it.0 == (callers, *name));
-            let (rates, cpu_us): (Vec<_>, Vec<_>) = own.map(|it| (it.1, it.2)).unzip();
-            let row = Row::new("inserts", *name).with("callers", callers);
-            figures.push(row.figure("inserts", median(&rates), "1/s"));
-            figures.push(row.figure("CPU per insert", median(&cpu_us), "µs"));
-        }
+    for ((callers, _, name), (rates, cpu_us)) in samples {
+        let row = Row::new("inserts", name).with("callers", callers);
+        figures.push(row.figure("inserts", median(&rates), "1/s"));
+        figures.push(row.figure("CPU per insert", median(&cpu_us), "µs"));
     }
     Ok(figures)
 }
