@@ -32,10 +32,7 @@ pub(crate) struct Bench {
 
 impl Scenario for Bench {
     fn prepare(&self, run: &Run) -> Result<()> {
-        ensure!(
-            !run.options.real_etcd && !run.options.sample,
-            "bench takes neither --real-etcd nor --sample"
-        );
+        ensure!(!run.options.real_etcd, "bench always runs both servers, so it doesn't take --real-etcd");
         if self.client.is_some() {
             return Ok(());
         }

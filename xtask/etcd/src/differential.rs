@@ -26,9 +26,9 @@ pub(crate) struct Differential {
     /// Determines all requests.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// How many requests to compare [default: 100000, or 2000 in the sample]
-    #[arg(long)]
-    requests: Option<u64>,
+    /// How many requests to compare.
+    #[arg(long, default_value_t = 100_000)]
+    requests: u64,
 }
 
 impl Scenario for Differential {
@@ -43,11 +43,10 @@ impl Scenario for Differential {
         let mut tested = Cluster::start(Path::new("/dev/shm/nodes"), spec)?;
         flags.push("--unsafe-no-fsync".to_owned());
         let etcd = Cluster::start(&run.directory.join("etcd"), Spec { flags, ..Spec::new(Server::Etcd, 1) })?;
-        let requests = self.requests.unwrap_or(if run.options.sample { 2000 } else { 100_000 });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
             let pair = Pair::connect(&tested.urls(), &etcd.url(0)?).await?;
-            compare(pair, Generator::new(self.seed), requests).await
+            compare(pair, Generator::new(self.seed), self.requests).await
         })?;
         tested.ensure_running()
     }

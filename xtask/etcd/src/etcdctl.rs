@@ -15,21 +15,21 @@ use commands::Shell;
 
 type Check = fn(&mut Shell<'_>) -> Result<()>;
 
-/// Whether a check is in the sample, and what it shows. All share one cluster, which the last check shrinks.
-const CHECKS: &[(bool, &str, Check)] = &[
-    (true, "endpoint status, health and hashkv agree", maintenance::endpoints),
-    (true, "lock runs one command at a time", recipes::mutual_exclusion),
-    (false, "a killed holder's lock is released after its TTL", recipes::killed_holder),
-    (false, "a holder keeps its lock across an election", recipes::lock_across_election),
-    (true, "elect -l sees each leader", recipes::election),
-    (false, "lease keep-alive renews a lease until it is killed", recipes::lease),
-    (true, "the Lock service and etcdctl lock exclude each other", gateway::lock),
-    (true, "the Election service and etcdctl elect take turns", gateway::election),
-    (false, "an exhausted quota raises an alarm, and has a way out", maintenance::quota),
-    (true, "users, auth, snapshots and member add are refused", maintenance::refusals),
-    (false, "move-leader reaches each node", members::move_leader),
-    (false, "a learner is promoted, and removed", members::promote),
-    (false, "member remove keeps the quorum", members::remove),
+/// Each check with what it shows. All share one cluster, which the last check shrinks.
+const CHECKS: &[(&str, Check)] = &[
+    ("endpoint status, health and hashkv agree", maintenance::endpoints),
+    ("lock runs one command at a time", recipes::mutual_exclusion),
+    ("a killed holder's lock is released after its TTL", recipes::killed_holder),
+    ("a holder keeps its lock across an election", recipes::lock_across_election),
+    ("elect -l sees each leader", recipes::election),
+    ("lease keep-alive renews a lease until it is killed", recipes::lease),
+    ("the Lock service and etcdctl lock exclude each other", gateway::lock),
+    ("the Election service and etcdctl elect take turns", gateway::election),
+    ("an exhausted quota raises an alarm, and has a way out", maintenance::quota),
+    ("users, auth, snapshots and member add are refused", maintenance::refusals),
+    ("move-leader reaches each node", members::move_leader),
+    ("a learner is promoted, and removed", members::promote),
+    ("member remove keeps the quorum", members::remove),
 ];
 
 #[derive(clap::Args)]
@@ -44,8 +44,8 @@ impl Scenario for Etcdctl {
         let spec = Spec { flags, ..Spec::new(run.server()?, 3) };
         let cluster = step("start three nodes", || Cluster::start(&run.directory.join("nodes"), spec))?;
         let (mut shell, mut count) = (Shell { run, cluster }, 0);
-        for (is_in_sample, name, check) in CHECKS {
-            if self.only.as_ref().map_or(*is_in_sample || !run.options.sample, |it| name.contains(it)) {
+        for (name, check) in CHECKS {
+            if self.only.as_ref().is_none_or(|it| name.contains(it)) {
                 step(name, || check(&mut shell))?;
                 count += 1;
             }

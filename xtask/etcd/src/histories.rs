@@ -39,12 +39,8 @@ pub(crate) enum Victim {
 
 impl Scenario for Histories {
     fn run(&self, run: &Run) -> Result<()> {
-        let [_, wipe, _, partition] = FAULTS;
         let round = FAULTS.into_iter().flat_map(|fault| [(fault, Victim::Leader), (fault, Victim::Follower)]);
-        let plan = match run.options.sample {
-            true => vec![(partition, Victim::Leader), (wipe, Victim::Follower)],
-            false => Vec::from_iter(round).repeat(self.rounds),
-        };
+        let plan = Vec::from_iter(round).repeat(self.rounds);
         for (name, server) in run.servers()? {
             step(&format!("{} faults with {name}", plan.len()), || {
                 let journal = record(&run.directory.join(&name), Spec::new(server, 3), &plan, self.seed)?;
@@ -54,8 +50,7 @@ impl Scenario for Histories {
                     Vec::from_iter(coverage.map(|(what, count)| format!("{count} {what}"))).join(", ")
                 );
                 journal.ensure_no_violation()?;
-                let required = coverage.into_iter().rev().skip(if run.options.sample { 2 } else { 0 });
-                let missing = Vec::from_iter(required.filter(|(_, count)| *count == 0));
+                let missing = Vec::from_iter(coverage.into_iter().filter(|(_, count)| *count == 0));
                 ensure!(missing.is_empty(), "the history proves too little: {missing:?}");
                 Ok(())
             })?;

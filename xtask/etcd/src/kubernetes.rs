@@ -31,7 +31,7 @@ const FAULT_TIME: Duration = Duration::from_secs(8);
 
 #[derive(clap::Args)]
 pub(crate) struct Kubernetes {
-    /// Run only this part [default: both, and with --sample only the import].
+    /// Run only this part [default: both].
     part: Option<Part>,
 }
 
@@ -49,20 +49,18 @@ impl Scenario for Kubernetes {
     }
 
     fn run(&self, run: &Run) -> Result<()> {
-        let is_sample = run.options.sample;
-        let only = self.part.or(is_sample.then_some(Part::Import));
         for (name, server) in run.servers()? {
-            for part in only.map_or(vec![Part::Fresh, Part::Import], |only| vec![only]) {
+            for part in self.part.map_or(vec![Part::Fresh, Part::Import], |only| vec![only]) {
                 let name = format!("{part:?}-{name}").to_lowercase();
                 println!("{name}");
-                check(&run.directory.join(name), &server, part, is_sample)?;
+                check(&run.directory.join(name), &server, part)?;
             }
         }
         Ok(())
     }
 }
 
-fn check(directory: &Path, server: &Server, part: Part, is_sample: bool) -> Result<()> {
+fn check(directory: &Path, server: &Server, part: Part) -> Result<()> {
     let api = &Api::create(directory)?;
     let first = if part == Part::Import { &Server::Etcd } else { server };
     let mut cluster = step("start three nodes", || start(&directory.join("first"), first))?;
@@ -72,7 +70,7 @@ fn check(directory: &Path, server: &Server, part: Part, is_sample: bool) -> Resu
         ["kept", "doomed"].into_iter().try_for_each(|namespace| workload::scale(api, namespace, 3))
     })?;
     let large = step("store an object of 1.5 MB", || workload::store_large_object(api))?;
-    if part == Part::Import && !is_sample {
+    if part == Part::Import {
         step("the API server compacts etcd", || workload::await_compaction(api, large))?;
     }
     let mut streams = [Stream::start(api, UNCACHED)?, Stream::start(api, CACHED)?];
@@ -94,23 +92,20 @@ fn check(directory: &Path, server: &Server, part: Part, is_sample: bool) -> Resu
     }
 
     let before_faults = version(&workload::create_event(api, "under-faults")?)?;
-    suffer_faults(api, &mut cluster, &mut streams, is_sample)?;
+    suffer_faults(api, &mut cluster, &mut streams)?;
     step("the namespace is deleted", || workload::await_deletion(api, "doomed"))?;
     step("the large object is intact", || workload::check_large_object(api, large))?;
     step("the watch cache gets progress notifications", || workload::check_progress(api))?;
-    if !is_sample {
-        step("Events expire on time", || {
-            workload::watch_expiry(api)?;
-            ["imported", "under-faults"].into_iter().try_for_each(|name| workload::await_expiry(api, name))
-        })?;
-        if part == Part::Import {
-            plane.ensure_running()?;
-            drop(plane);
-            plane =
-                step("start Kubernetes with compaction", || start_plane(api, &cluster, COMPACTION_INTERVAL))?;
-        }
-        step("the API server compacts", || workload::await_compaction(api, before_faults))?;
+    step("Events expire on time", || {
+        workload::watch_expiry(api)?;
+        ["imported", "under-faults"].into_iter().try_for_each(|name| workload::await_expiry(api, name))
+    })?;
+    if part == Part::Import {
+        plane.ensure_running()?;
+        drop(plane);
+        plane = step("start Kubernetes with compaction", || start_plane(api, &cluster, COMPACTION_INTERVAL))?;
     }
+    step("the API server compacts", || workload::await_compaction(api, before_faults))?;
     streams.iter().for_each(|stream| println!("          {}", stream.summary()));
     plane.ensure_running().and(cluster.ensure_running())
 }
@@ -132,14 +127,9 @@ fn start_plane(api: &Api, cluster: &Cluster, compaction_interval: Duration) -> R
 }
 
 /// During each fault the Deployment must get another Pod. The deletion of the namespace begins before the first.
-fn suffer_faults(
-    api: &Api,
-    cluster: &mut Cluster,
-    streams: &mut [Stream<'_>],
-    is_sample: bool,
-) -> Result<()> {
+fn suffer_faults(api: &Api, cluster: &mut Cluster, streams: &mut [Stream<'_>]) -> Result<()> {
     let [kill, wipe, _, partition] = FAULTS;
-    let all = [
+    let faults = [
         ("leader", wipe),
         ("leader", partition),
         ("leader", kill),
@@ -148,11 +138,10 @@ fn suffer_faults(
         ("follower", kill),
     ];
     api.delete("/api/v1/namespaces/doomed")?;
-    let faults = all.into_iter().take(if is_sample { 1 } else { all.len() });
     for (replicas, (role, Fault { name, inject, repair })) in (4..).zip(faults) {
         let suffer = || {
             let node = (cluster.leader()? + usize::from(role == "follower")) % 3;
-            let end = Instant::now() + if is_sample { Duration::ZERO } else { FAULT_TIME };
+            let end = Instant::now() + FAULT_TIME;
             inject(cluster, node)?;
             workload::scale(api, "kept", replicas)?;
             std::thread::sleep(end.saturating_duration_since(Instant::now()));

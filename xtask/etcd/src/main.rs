@@ -18,17 +18,8 @@ use synod_etcd_check::{Options, Scenario, execute};
 use xtask::Verdict;
 
 /// The scenarios that run if none is named.
-const ACCEPTANCE: &[&str] = &[
-    // One per line.
-    "smoke",
-    "kubernetes",
-    "suites",
-    "patroni",
-    "etcdctl",
-    "differential",
-    "histories",
-    "plant",
-];
+const ACCEPTANCE: &[&str] =
+    &["smoke", "kubernetes", "suites", "patroni", "etcdctl", "differential", "histories", "plant"];
 
 /// Runs one scenario, or all acceptance scenarios. Needs root. Logs go to target/etcd, and downloads to target/etcd-tools or
 /// $SYNOD_ETCD_TOOLS.

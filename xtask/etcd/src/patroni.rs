@@ -16,15 +16,11 @@ use member::{Member, TTL_SECONDS};
 pub(crate) struct Patroni {}
 
 impl Scenario for Patroni {
-    fn prepare(&self, run: &Run) -> Result<()> {
-        if run.options.sample { Ok(()) } else { member::install().map(drop) }
+    fn prepare(&self, _run: &Run) -> Result<()> {
+        member::install().map(drop)
     }
 
     fn run(&self, run: &Run) -> Result<()> {
-        if run.options.sample {
-            println!("The sample leaves Patroni out, because each failover takes {TTL_SECONDS} s.");
-            return Ok(());
-        }
         let mut store = Cluster::start(&run.directory.join("nodes"), Spec::new(run.server()?, 3))?;
         let urls = store.urls();
         let start = |name| Member::start(&run.directory, name, &urls);

@@ -25,14 +25,10 @@ impl Scenario for Plant {
     fn prepare(&self, run: &Run) -> Result<()> {
         let workspace = run.directory.join("workspace");
         build::write_workspace(&workspace)?;
-        if run.options.sample { Ok(()) } else { build::build(&workspace) }
+        build::build(&workspace)
     }
 
     fn run(&self, run: &Run) -> Result<()> {
-        if run.options.sample {
-            println!("The edits of all {} faults apply. The sample doesn't build them.", Fault::ALL.len());
-            return Ok(());
-        }
         step("the edited server passes without a fault", || attempt(run, None, 0)?.ensure_no_violation())?;
         let mut missed = Vec::new();
         for fault in Fault::ALL.iter().filter(|it| self.fault.as_ref().is_none_or(|name| name == it.name())) {

@@ -26,9 +26,6 @@ pub trait Scenario {
 /// The arguments that all scenarios take.
 #[derive(Clone, clap::Args)]
 pub struct Options {
-    /// Run the short variant.
-    #[arg(long, global = true)]
-    pub sample: bool,
     /// Test the real etcd instead of synod-etcd.
     #[arg(long, global = true, conflicts_with_all = ["release", "server", "protocol"])]
     pub real_etcd: bool,
@@ -65,12 +62,12 @@ impl Run {
         Ok(Server::Synod { program, protocol: self.options.protocol.unwrap_or(Protocol::Raft) })
     }
 
-    /// That server with its name, and in a full run with both protocols unless the command line chooses one.
+    /// That server with its name, with both protocols unless the command line chooses one.
     pub fn servers(&self) -> Result<Vec<(String, Server)>> {
         let Server::Synod { program, protocol } = self.server()? else {
             return Ok(vec![("etcd".to_owned(), Server::Etcd)]);
         };
-        let second = (self.options.protocol.is_none() && !self.options.sample).then_some(Protocol::Paxos);
+        let second = self.options.protocol.is_none().then_some(Protocol::Paxos);
         let named =
             |protocol| (process::name(&protocol), Server::Synod { program: program.clone(), protocol });
         Ok([protocol].into_iter().chain(second).map(named).collect())

@@ -6,6 +6,7 @@ mod pytest;
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
+use clap::ValueEnum as _;
 use synod_etcd_check::cluster::{Cluster, Server, Spec};
 use synod_etcd_check::process::step;
 use synod_etcd_check::{Run, Scenario};
@@ -27,15 +28,15 @@ pub(crate) struct Suites {
 }
 
 impl Scenario for Suites {
-    fn prepare(&self, run: &Run) -> Result<()> {
-        self.chosen(run).into_iter().try_for_each(Suite::install)
+    fn prepare(&self, _run: &Run) -> Result<()> {
+        self.chosen().iter().try_for_each(|suite| suite.install())
     }
 
     fn run(&self, run: &Run) -> Result<()> {
         let (forwarder, mut problems) = (Forwarder::start()?, Vec::new());
-        for suite in self.chosen(run) {
+        for &suite in self.chosen() {
             let tested = on_server(run, &forwarder, suite, run.server()?)?;
-            let reference = match run.options.sample || run.options.real_etcd {
+            let reference = match run.options.real_etcd {
                 true => None,
                 false => Some(on_server(run, &forwarder, suite, Server::Etcd)?),
             };
@@ -52,12 +53,8 @@ impl Scenario for Suites {
 }
 
 impl Suites {
-    fn chosen(&self, run: &Run) -> Vec<Suite> {
-        match self.only {
-            Some(suite) => vec![suite],
-            None if run.options.sample => vec![Suite::Etcd3gwQuick],
-            None => vec![Suite::Etcd3gw, Suite::Etcd3, Suite::Tooz, Suite::ToozGateway],
-        }
+    fn chosen(&self) -> &[Suite] {
+        if self.only.is_some() { self.only.as_slice() } else { Suite::value_variants() }
     }
 }
 

@@ -15,7 +15,7 @@ const TTL: Duration = Duration::from_secs(8);
 pub(super) fn mutual_exclusion(shell: &mut Shell<'_>) -> Result<()> {
     // `mkdir` fails if another command is between its `mkdir` and its `rmdir`.
     let script = "mkdir held && echo $ETCD_LOCK_REV >> revisions && sleep 0.1 && rmdir held";
-    let count = if shell.run.options.sample { 6 } else { 30 };
+    let count = 30;
     let start = |number: usize| {
         let mut command = shell.command(number % 3, "lock exclusive -- sh -c")?;
         shell.job(&format!("exclusive-{number}"), command.arg(script).current_dir(&shell.run.directory))

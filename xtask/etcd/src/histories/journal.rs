@@ -128,7 +128,7 @@ impl Journal {
         Ok(())
     }
 
-    /// What a history must contain to mean something. A short one may lack the last two by chance.
+    /// What a history must contain to mean something.
     pub(super) fn coverage(&self) -> [(&'static str, usize); 13] {
         let writes = |is: fn(&Write) -> bool| self.writes.iter().filter(|it| is(it)).count();
         let steps = || self.sessions.iter().flat_map(|it| &it.steps);

@@ -37,8 +37,6 @@ pub(super) enum Suite {
     Tooz,
     /// The same on etcd3gw.
     ToozGateway,
-    /// etcd3gw without the tests that sleep.
-    Etcd3gwQuick,
 }
 
 /// Tests are named `Class::method`.
@@ -54,7 +52,6 @@ impl Suite {
     pub(super) const fn passes_on_etcd(self) -> usize {
         match self {
             Self::Etcd3gw => 23,
-            Self::Etcd3gwQuick => 19,
             Self::Etcd3 => 79,
             Self::Tooz => 51,
             Self::ToozGateway => 52,
@@ -80,7 +77,7 @@ impl Suite {
 
     fn pytest(self, directory: &Path) -> Result<Command> {
         let python = match self {
-            Self::Etcd3gw | Self::Etcd3gwQuick => tools::pypi("etcd3gw", &[PYTEST, GATEWAY].concat())?,
+            Self::Etcd3gw => tools::pypi("etcd3gw", &[PYTEST, GATEWAY].concat())?,
             _ => tools::pypi("python-clients", &[PYTEST, GATEWAY, GRPC].concat())?,
         };
         let etcdctl = tools::etcdctl()?;
@@ -89,11 +86,9 @@ impl Suite {
         command.env("HYPOTHESIS_STORAGE_DIRECTORY", directory.join("hypothesis"));
         command.arg("20m").arg(python.join("bin/pytest"));
         command.args(["--verbose", "--timeout=180", "--tb=short", "-p", "no:cacheprovider"]);
-        let etcd3gw = ["--pyargs", "etcd3gw.tests.test_etcd3gw"];
         let tooz = ["--pyargs", "tooz.tests.test_coordination"];
         match self {
-            Self::Etcd3gw => command.args(etcd3gw),
-            Self::Etcd3gwQuick => command.args(etcd3gw).args(["-k", "not test_watch_"]),
+            Self::Etcd3gw => command.args(["--pyargs", "etcd3gw.tests.test_etcd3gw"]),
             Self::Etcd3 => command
                 .current_dir(etcd3_source(&python)?)
                 // Nested transactions and comparisons of ranges are tested only for exactly this version.
