@@ -1,22 +1,24 @@
 //! What happens to a cluster: a run is a random series of episodes. Most also expect something of the nodes.
 
+use anyhow::{Context as _, Result, bail, ensure};
+use clap::ValueEnum;
 use futures_util::future::{join, join_all};
 use synod_node::Consistency;
 use synod_service::WatchError;
 use tokio::time::timeout;
 
 use crate::Report;
-use crate::accidents::{copy, slowness};
-use crate::disks::{damage_at_start, damage_everywhere, damage_while_running, full_disks};
+use crate::disks::{copy, damage_at_start, damage_everywhere, damage_while_running, full_disks, slowness};
 use crate::fault::Fault;
+use crate::hosts::{ELECTION_TIMEOUT, RECOVERY, VOTERS};
 use crate::ledger::{Content, Ledger, Length, Stranger};
 use crate::planted::{ChangeError, MemoryStorage, Remote, Start, StartError};
-use crate::workload::{COUNTER, LOCK, TTL, Workload, count_in, note_holder};
-use crate::world::{ELECTION_TIMEOUT, HOSTS, RECOVERY, VOTERS, World};
+use crate::workload::{COUNTER, LOCK, TTL, Workload, count_in, length_on, note_holder};
+use crate::world::{HOSTS, World};
 
 const EPISODES: usize = 5;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum Episode {
     Chaos,
     Isolation,
@@ -36,24 +38,6 @@ pub(crate) enum Episode {
 }
 
 impl Episode {
-    pub(crate) const ALL: [Self; 15] = [
-        Self::Chaos,
-        Self::Isolation,
-        Self::PowerFailure,
-        Self::CleanStop,
-        Self::LostDisk,
-        Self::FailedJoin,
-        Self::Move,
-        Self::CrashedHolder,
-        Self::LostResponses,
-        Self::DamageAtStart,
-        Self::DamageEverywhere,
-        Self::DamageWhileRunning,
-        Self::FullDisks,
-        Self::Slowness,
-        Self::Copy,
-    ];
-
     /// The episode with which a run should begin in order to reveal a fault.
     pub(crate) fn revealing(fault: Fault) -> Self {
         match fault {
@@ -83,10 +67,12 @@ impl Episode {
 
     /// The episode with which a run begins.
     pub(crate) fn first_of(seed: u64) -> Self {
-        (0..)
-            .zip(Self::ALL)
-            .find(|(at, _)| *at == seed % Self::ALL.len() as u64)
-            .map_or(Self::Chaos, |(_, it)| it)
+        Self::number(usize::try_from(seed % Self::value_variants().len() as u64).unwrap_or(0))
+    }
+
+    /// Chaos if there is no such episode.
+    fn number(at: usize) -> Self {
+        Self::value_variants().get(at).copied().unwrap_or(Self::Chaos)
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -110,18 +96,16 @@ impl Episode {
     }
 }
 
-pub(crate) async fn simulate(seed: u64) -> Result<Report, String> {
-    let mut world = World::new(seed);
-    let history = world.history.clone();
-    let ended = timeout(RECOVERY * 20, play(&mut world, Episode::first_of(seed)))
-        .await
-        .unwrap_or_else(|_| Err("the run doesn't end".to_owned()));
-    let events = history.lock();
-    events.verdict().and(ended).map(|()| events.report())
+pub(crate) async fn simulate(seed: u64) -> Result<Report> {
+    let mut world = World::seeded(seed);
+    let ended = timeout(RECOVERY * 20, play(&mut world, Episode::first_of(seed))).await;
+    let events = world.history.lock();
+    events.verdict()?;
+    ended.context("the run doesn't end")?.map(|()| events.report())
 }
 
-async fn play(world: &mut World, mut episode: Episode) -> Result<(), String> {
-    if world.has_names {
+async fn play(world: &mut World, mut episode: Episode) -> Result<()> {
+    if world.setup.has_names {
         bootstrap(world).await;
     } else {
         world.start(0, Start::Bootstrap);
@@ -153,10 +137,10 @@ async fn play(world: &mut World, mut episode: Episode) -> Result<(), String> {
         }
         world.history.lock().verdict()?;
         // Half of the others are chaos.
-        episode = Episode::ALL.get(world.pick(2 * Episode::ALL.len() - 2)).copied().unwrap_or(Episode::Chaos);
+        episode = Episode::number(world.pick(2 * Episode::value_variants().len() - 2));
     }
     world.settle().await?;
-    timeout(RECOVERY * 2, workload.finish()).await.map_err(|_| "some clients don't end")??;
+    timeout(RECOVERY * 2, workload.finish()).await.context("some clients don't end")??;
     audit(world).await
 }
 
@@ -176,35 +160,25 @@ async fn bootstrap(world: &mut World) {
 }
 
 /// Every node and every client agrees with the history.
-async fn audit(world: &mut World) -> Result<(), String> {
-    let ledger = world
-        .operator
-        .client::<Ledger>()
-        .ask(&Content)
-        .await
-        .map_err(|error| format!("no final read: {error}"))?;
+async fn audit(world: &mut World) -> Result<()> {
+    let ledger = world.operator.client::<Ledger>().ask(&Content).await.context("no final read")?;
     world.history.lock().check(&ledger)?;
-    let count = count_in(
-        world.operator.registers().get(COUNTER).await.map_err(|error| error.to_string())?.as_deref(),
-    );
+    let count = count_in(world.operator.registers().get(COUNTER).await?.as_deref());
     let (updates, doubtful) = {
         let events = world.history.lock();
         (events.counts.len() as u64, events.doubtful_updates)
     };
-    if !(updates..=updates + doubtful).contains(&count) {
-        return Err(format!(
-            "the counter is {count} after {updates} updates and {doubtful} that may have happened"
-        ));
-    }
+    let is_possible = (updates..=updates + doubtful).contains(&count);
+    ensure!(
+        is_possible,
+        "the counter is {count} after {updates} updates and {doubtful} that may have happened"
+    );
     for at in 0..HOSTS {
         let node = world.running(at).await?;
         let own = node.read(Consistency::Linearizable, |ledger| ledger.0.clone()).await;
-        if !own.as_ref().is_ok_and(|own| own.starts_with(&ledger)) {
-            return Err(format!("host {at} has another ledger: {:?}", own.map(|own| own.len())));
-        }
-        node.call(&u64::MAX.wrapping_sub(at as u64))
-            .await
-            .map_err(|error| format!("host {at} can't write: {error}"))?;
+        let is_same = own.as_ref().is_ok_and(|own| own.starts_with(&ledger));
+        ensure!(is_same, "host {at} has another ledger: {:?}", own.map(|own| own.len()));
+        node.call(&(u64::MAX - at as u64)).await.with_context(|| format!("host {at} can't write"))?;
     }
     Ok(())
 }
@@ -231,16 +205,12 @@ async fn chaos(world: &mut World, workload: &Workload) {
 }
 
 /// Clients go on without the node, and its own watches fail.
-async fn isolation(world: &mut World, at: usize) -> Result<(), String> {
+async fn isolation(world: &mut World, at: usize) -> Result<()> {
     let (node, history) = (world.running(at).await?, world.history.clone());
-    let (_, mut watch) =
-        node.read_and_watch(Consistency::Stale, |_| ()).await.map_err(|error| error.to_string())?;
+    let (_, mut watch) = node.read_and_watch(Consistency::Stale, |_| ()).await?;
     let client = world.operator.client::<Ledger>();
     world.host(at).network.isolate();
-    history
-        .write(None, async |write| client.call(&write).await)
-        .await
-        .map_err(|error| format!("a majority doesn't write: {error}"))?;
+    history.append(&client).await.context("a majority doesn't write")?;
     let failure = async {
         loop {
             if let Err(error) = watch.next().await {
@@ -250,39 +220,35 @@ async fn isolation(world: &mut World, at: usize) -> Result<(), String> {
     };
     match timeout(ELECTION_TIMEOUT * 12, failure).await {
         Ok(WatchError::NoQuorum | WatchError::Missed(_)) => Ok(()),
-        other => Err(format!("the watch of an isolated node ended with {other:?}")),
+        other => bail!("the watch of an isolated node ended with {other:?}"),
     }
 }
 
 /// The first read after the restart works.
-async fn power_failure(world: &mut World, at: usize) -> Result<(), String> {
+async fn power_failure(world: &mut World, at: usize) -> Result<()> {
     (0..HOSTS).for_each(|at| world.crash(at));
     world.pause(1000).await;
     (0..HOSTS).for_each(|at| world.start(at, Start::Existing));
     let node = world.running(at).await?;
-    let read = world.history.read(node.read(Consistency::Linearizable, |ledger| ledger.0.len())).await;
-    read.map(drop).map_err(|error| format!("a read after a restart failed: {error}"))
+    world.history.read(length_on(&node)).await.map(drop).context("a read after a restart failed")
 }
 
 /// The calls that have begun are answered.
-async fn clean_stop(world: &mut World, at: usize) -> Result<(), String> {
+async fn clean_stop(world: &mut World, at: usize) -> Result<()> {
     let (node, history) = (world.running(at).await?, world.history.clone());
-    history.read(node.ask(&Length)).await.map_err(|error| error.to_string())?;
+    history.read(node.ask(&Length)).await?;
     let calls = join_all((0..5).map(|_| history.write(None, async |write| node.call(&write).await)));
     let (replies, ()) = join(calls, node.stop()).await;
-    replies
-        .into_iter()
-        .try_for_each(|reply| reply.map(drop))
-        .map_err(|error| format!("a call during a clean stop failed: {error}"))?;
+    replies.into_iter().try_for_each(|reply| reply.map(drop)).context("a call during a clean stop failed")?;
     world.crash(at);
     Ok(())
 }
 
 /// The host joins again, and crashes while it does. It is restarted without being told to join.
-async fn lost_disk(world: &mut World, at: usize) -> Result<(), String> {
+async fn lost_disk(world: &mut World, at: usize) -> Result<()> {
     world.crash(at);
     world.host(at).storage = MemoryStorage::new();
-    if world.has_names {
+    if world.setup.has_names {
         world.host(at).address = world.new_address();
     }
     world.join(at);
@@ -299,35 +265,29 @@ async fn lost_disk(world: &mut World, at: usize) -> Result<(), String> {
         // Then the cluster hasn't heard of it either.
         Err(StartError::Missing(_)) => {
             world.history.lock().count("joins that hadn't begun");
-            let members = world.operator.admin().overview().await.map_err(|error| error.to_string())?.members;
-            if members.len() > HOSTS {
-                return Err(format!("host {at} has forgotten that it is one of {members:?}"));
-            }
+            let members = world.operator.admin().overview().await?.members;
+            ensure!(members.len() <= HOSTS, "host {at} has forgotten that it is one of {members:?}");
             world.join(at);
         }
-        Err(error) => return Err(format!("host {at} can't finish its join: {error}")),
+        Err(error) => bail!("host {at} can't finish its join: {error}"),
     }
     Ok(())
 }
 
 /// Settling shows whether it has left a ghost.
-async fn failed_join(world: &mut World) -> Result<(), String> {
+async fn failed_join(world: &mut World) -> Result<()> {
     let client = world.operator.client::<Ledger>();
-    world
-        .history
-        .write(None, async |write| client.call(&write).await)
-        .await
-        .map_err(|error| error.to_string())?;
+    world.history.append(&client).await?;
     let builder =
         world.builder(MemoryStorage::new(), Stranger::default(), true).network(world.network.host());
     match builder.listen(world.new_address()).start(Start::Join(world.addresses())).await {
-        Ok(_) => Err("a program that can't read the log has started".to_owned()),
+        Ok(_) => bail!("a program that can't read the log has started"),
         Err(_) => Ok(()),
     }
 }
 
 fn relocate(world: &mut World, at: usize) {
-    if world.has_names && world.pick(2) == 0 {
+    if world.setup.has_names && world.pick(2) == 0 {
         world.history.lock().count("times that all hosts swapped addresses");
         let addresses: Vec<_> = world.hosts.iter().map(|host| host.address).collect();
         (0..HOSTS).for_each(|at| world.crash(at));
@@ -342,32 +302,27 @@ fn relocate(world: &mut World, at: usize) {
 }
 
 /// Its lock becomes free, even if the leader crashes too.
-async fn crashed_holder(world: &mut World, leader: usize) -> Result<(), String> {
+async fn crashed_holder(world: &mut World, leader: usize) -> Result<()> {
     let mut host = world.network.host();
     let locks = Remote::connect_on(host.clone(), world.addresses()).locks().with_ttl(TTL);
-    let first = timeout(RECOVERY, locks.lock(LOCK))
-        .await
-        .map_err(|_| "the lock is never free")?
-        .map_err(|error| error.to_string())?;
+    let first = timeout(RECOVERY, locks.lock(LOCK)).await.context("the lock is never free")??;
     note_holder(&world.history, &first);
     host.crash();
     if world.pick(2) == 0 {
         world.start(leader, Start::Existing);
     }
     let locks = world.operator.locks().with_ttl(TTL);
-    let next = timeout(RECOVERY, locks.lock(LOCK))
-        .await
-        .map_err(|_| "the lock of a crashed holder is never free")?;
-    note_holder(&world.history, &next.map_err(|error| error.to_string())?);
+    let next = timeout(RECOVERY, locks.lock(LOCK)).await;
+    note_holder(&world.history, &next.context("the lock of a crashed holder is never free")??);
     Ok(())
 }
 
 /// Writes take effect, but neither the leader nor its clients hear of it.
-async fn lost_responses(world: &mut World, leader: usize) -> Result<(), String> {
+async fn lost_responses(world: &mut World, leader: usize) -> Result<()> {
     let (node, host) = (world.running(leader).await?, world.network.host());
     let remote = Remote::connect_on(host.clone(), [node.address().to_string()]).registers();
     let [local_key, remote_key, updated_key] = [(); 3].map(|()| world.rng.next_u64().to_string());
-    remote.update(updated_key.clone(), |_| Some("")).await.map_err(|error| error.to_string())?;
+    remote.update(updated_key.clone(), |_| Some("")).await?;
     let (network, local) = (world.host(leader).network.clone(), node.registers());
     let others: Vec<_> = world.hosts.iter().map(|it| it.network.clone()).collect();
     let (read, has_read) = tokio::sync::oneshot::channel();
@@ -389,12 +344,12 @@ async fn lost_responses(world: &mut World, leader: usize) -> Result<(), String> 
         network.heal();
     };
     let ((updated, created), ()) = join(join(update, creations), healing).await;
-    if updated.as_ref().is_ok_and(|new| new.as_deref() != Some(b"x")) || updated == Err(ChangeError::Unknown)
-    {
-        return Err(format!("an update whose response was lost returned {updated:?}"));
-    }
-    if [created.0, created.1].contains(&Ok(false)) {
-        return Err("a compare-and-set has failed because of its own first attempt".to_owned());
-    }
+    let is_wrong = updated.as_ref().is_ok_and(|new| new.as_deref() != Some(b"x"));
+    ensure!(
+        !is_wrong && updated != Err(ChangeError::Unknown),
+        "an update whose response was lost returned {updated:?}"
+    );
+    let has_failed = [created.0, created.1].contains(&Ok(false));
+    ensure!(!has_failed, "a compare-and-set has failed because of its own first attempt");
     Ok(())
 }

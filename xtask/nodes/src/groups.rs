@@ -27,40 +27,31 @@ mod stores;
 mod tenants;
 mod users;
 
+use anyhow::{Context as _, Result};
 use tokio::time::timeout;
 
 use crate::Report;
-use crate::history::History;
-use crate::world::RECOVERY;
+use crate::hosts::RECOVERY;
 use cluster::Cluster;
 pub(crate) use episodes::Episode;
 pub(crate) use gauges::Gauges;
 use settle::{await_preference, await_preferred_leaders, settle};
 use tenants::{NAMES, Tenants};
 
-/// Like [`run_groups`](crate::run_groups), with two nodes that are preferred as leaders.
-///
-/// # Errors
-/// The first violation.
-pub fn run_with_preference(seed: u64) -> Result<Report, String> {
-    crate::with_groups(seed, 2, None)
-}
-
-pub(crate) async fn simulate(seed: u64, preferred_hosts: usize, gauges: Gauges) -> Result<Report, String> {
+/// The first `preferred_hosts` are preferred as leaders.
+pub(crate) async fn simulate(seed: u64, preferred_hosts: usize, gauges: Gauges) -> Result<Report> {
     shard::forget();
-    let history = History::new();
-    let mut cluster = Cluster::new(seed, Episode::has_autopilot(seed), history.clone(), gauges);
-    cluster.settings.preferred_hosts = preferred_hosts;
+    let mut cluster = Cluster::seeded(seed, Episode::has_autopilot(seed), gauges);
+    cluster.setup.settings.preferred_hosts = preferred_hosts;
     let mut tenants = Tenants::new(&mut cluster);
     let episodes = [Episode::first_of(seed), Episode::second_of(seed)];
-    let ended = timeout(RECOVERY * 20, play(&mut cluster, &mut tenants, episodes))
-        .await
-        .unwrap_or_else(|_| Err("the run doesn't end".to_owned()));
-    let verdict = history.lock().verdict();
-    verdict.and(tenants.verdict()).and(ended).map(|()| history.lock().report())
+    let ended = timeout(RECOVERY * 20, play(&mut cluster, &mut tenants, episodes)).await;
+    let events = cluster.history.lock();
+    events.verdict().and(tenants.verdict())?;
+    ended.context("the run doesn't end")?.map(|()| events.report())
 }
 
-async fn play(cluster: &mut Cluster, tenants: &mut Tenants, episodes: [Episode; 2]) -> Result<(), String> {
+async fn play(cluster: &mut Cluster, tenants: &mut Tenants, episodes: [Episode; 2]) -> Result<()> {
     cluster.found().await?;
     for name in NAMES {
         tenants.create(name).await?;

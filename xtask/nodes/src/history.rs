@@ -4,19 +4,22 @@
 //! no write that has certainly failed, and if no operation saw less than one that ended before it began, or a write that began after it ended.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use synod_service::CallError;
+use anyhow::{Result, bail, ensure};
+use synod_service::{CallError, Client};
 use tokio::time::Instant;
 
 use crate::Report;
+use crate::ledger::Ledger;
 use crate::planted::Held;
+use crate::shared::Shared;
 
-#[derive(Clone)]
-pub(crate) struct History(Arc<Mutex<Events>>);
+pub(crate) type History = Shared<Events>;
 
+#[derive(Default)]
 pub(crate) struct Events {
-    origin: Instant,
+    /// When the first event was counted.
+    origin: Option<Instant>,
     report: Report,
     violation: Option<String>,
     /// By their number.
@@ -26,7 +29,7 @@ pub(crate) struct Events {
     /// The length that each read returned, and how many writes had begun by then.
     reads: Vec<(usize, usize)>,
     /// What watchers have seen: the position and the write.
-    pub(crate) watched: Vec<(usize, u64)>,
+    watched: Vec<(usize, u64)>,
     /// Everybody who has ever had the lock.
     pub(crate) holders: Vec<Held>,
     /// The results of updates, each of which adds one to a register, and how many have no result but may have happened.
@@ -44,25 +47,9 @@ struct Write {
 }
 
 impl History {
-    pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Events {
-            origin: Instant::now(),
-            report: Report::default(),
-            violation: None,
-            writes: Vec::new(),
-            length: 0,
-            reads: Vec::new(),
-            watched: Vec::new(),
-            holders: Vec::new(),
-            counts: BTreeSet::new(),
-            doubtful_updates: 0,
-            count: 0,
-        })))
-    }
-
     /// The history of a ledger that was restored with this content.
     pub(crate) fn beginning_with(content: &[u64]) -> Self {
-        let history = Self::new();
+        let history = Self::default();
         let mut events = history.lock();
         for number in content.iter().max().into_iter().flat_map(|last| 0..=*last) {
             let outcome = content.iter().position(|write| *write == number).map(|at| Ok(at + 1));
@@ -73,8 +60,9 @@ impl History {
         history
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Events> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Records a write of this client.
+    pub(crate) async fn append(&self, client: &Client<Ledger>) -> Result<usize, CallError> {
+        self.write(None, async |write| client.call(&write).await).await
     }
 
     /// Records a write. If the future is dropped, its outcome stays unknown.
@@ -110,18 +98,31 @@ impl History {
 impl Events {
     pub(crate) fn count(&mut self, name: &'static str) {
         *self.report.counters.entry(name).or_default() += 1;
-        let event = u64::from(self.origin.elapsed().subsec_micros()) + name.len() as u64;
+        let time = self.origin.get_or_insert_with(Instant::now).elapsed();
+        let event = u64::from(time.subsec_micros()) + name.len() as u64;
         self.report.digest = (self.report.digest ^ event).wrapping_mul(0x0100_0000_01b3);
     }
 
     pub(crate) fn expect(&mut self, holds: bool, violation: impl FnOnce() -> String) {
-        if !holds && self.violation.is_none() {
-            self.violation = Some(violation());
+        if !holds {
+            self.violate(violation());
         }
     }
 
-    pub(crate) fn verdict(&self) -> Result<(), String> {
-        self.violation.clone().map_or(Ok(()), Err)
+    /// Only the first violation is kept.
+    pub(crate) fn violate(&mut self, why: String) {
+        self.violation.get_or_insert(why);
+    }
+
+    /// A watcher has got the change that should bring the ledger to this length.
+    pub(crate) fn watch(&mut self, length: usize, reply: usize, write: u64) {
+        self.count("changes that were watched");
+        self.expect(reply == length, || format!("a watcher got change {reply} instead of {length}"));
+        self.watched.push((length, write));
+    }
+
+    pub(crate) fn verdict(&self) -> Result<()> {
+        self.violation.as_ref().map_or(Ok(()), |violation| bail!("{violation}"))
     }
 
     pub(crate) fn report(&self) -> Report {
@@ -130,45 +131,38 @@ impl Events {
 
     /// Adds what another history has counted.
     pub(crate) fn absorb(&mut self, other: Report) {
-        other
-            .counters
-            .into_iter()
-            .for_each(|(name, count)| *self.report.counters.entry(name).or_default() += count);
+        for (name, count) in other.counters {
+            *self.report.counters.entry(name).or_default() += count;
+        }
         self.report.digest = self.report.digest.rotate_left(1) ^ other.digest;
     }
 
     /// Compares everything with the final content.
-    pub(crate) fn check(&self, ledger: &[u64]) -> Result<(), String> {
+    pub(crate) fn check(&self, ledger: &[u64]) -> Result<()> {
         let positions: BTreeMap<u64, usize> = ledger.iter().copied().zip(1..).collect();
-        if positions.len() < ledger.len() {
-            return Err("a write was applied twice".to_owned());
-        }
-        for (number, write) in (0..).zip(&self.writes) {
+        ensure!(positions.len() == ledger.len(), "a write was applied twice");
+        for (number, Write { after, outcome, .. }) in (0..).zip(&self.writes) {
             let position = positions.get(&number).copied();
-            let is_right = match &write.outcome {
+            let is_right = match outcome {
                 Some(Ok(acknowledged)) => position == Some(*acknowledged),
                 Some(Err(error)) if !error.may_have_happened() => position.is_none(),
                 _ => true,
             };
-            if !is_right || position.is_some_and(|position| position <= write.after) {
-                return Err(format!(
-                    "write {number} began after {}, returned {:?}, and is at {position:?}",
-                    write.after, write.outcome
-                ));
-            }
+            ensure!(
+                is_right && position.is_none_or(|position| position > *after),
+                "write {number} began after {after}, returned {outcome:?}, and is at {position:?}"
+            );
         }
         for (length, begun) in &self.reads {
-            if ledger.get(..*length).is_none_or(|seen| seen.iter().any(|write| *write >= *begun as u64)) {
-                return Err(format!("a read returned {length}, which is lost or was in the future"));
-            }
+            let is_past = ledger.get(..*length).is_some_and(|seen| seen.iter().all(|it| *it < *begun as u64));
+            ensure!(is_past, "a read returned {length}, which is lost or was in the future");
         }
-        if let Some((position, write)) =
-            self.watched.iter().find(|(position, write)| positions.get(write) != Some(position))
-        {
-            return Err(format!("a watcher saw write {write} at {position}"));
+        for (position, write) in &self.watched {
+            ensure!(positions.get(write) == Some(position), "a watcher saw write {write} at {position}");
         }
         let tokens = ledger.iter().filter_map(|write| self.writes.get(usize::try_from(*write).ok()?)?.token);
-        if tokens.is_sorted() { Ok(()) } else { Err("a holder wrote after its successor".to_owned()) }
+        ensure!(tokens.is_sorted(), "a holder wrote after its successor");
+        Ok(())
     }
 
     /// Forgets what a restore or a recovery has lost: everything after the first `kept` writes.

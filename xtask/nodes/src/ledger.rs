@@ -22,27 +22,33 @@ impl App for Ledger {
     }
 }
 
+impl AsRef<[u64]> for Ledger {
+    fn as_ref(&self) -> &[u64] {
+        &self.0
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Length;
 
-impl Query<Ledger> for Length {
+impl<A: App + AsRef<[u64]>> Query<A> for Length {
     const NAME: &str = "length";
     type Reply = usize;
 
-    fn run(self, ledger: &Ledger) -> usize {
-        ledger.0.len()
+    fn run(self, ledger: &A) -> usize {
+        ledger.as_ref().len()
     }
 }
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Content;
 
-impl Query<Ledger> for Content {
+impl<A: App + AsRef<[u64]>> Query<A> for Content {
     const NAME: &str = "content";
     type Reply = Vec<u64>;
 
-    fn run(self, ledger: &Ledger) -> Vec<u64> {
-        ledger.0.clone()
+    fn run(self, ledger: &A) -> Vec<u64> {
+        ledger.as_ref().to_vec()
     }
 }
 

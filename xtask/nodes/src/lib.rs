@@ -1,26 +1,28 @@
 #![doc = include_str!("../README.md")]
 
-mod accidents;
 mod disks;
 mod episodes;
 mod fault;
 mod groups;
 mod history;
+mod hosts;
 mod ledger;
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
 mod planted {
     include!(concat!(env!("OUT_DIR"), "/planted.rs"));
     pub(crate) use services::groups::catalog::Key;
 }
+mod shared;
 mod timers;
 mod workload;
 mod world;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
+use clap::ValueEnum as _;
 use episodes::Episode;
 pub use fault::Fault;
-pub use groups::run_with_preference;
 pub use synod_service::Fault as ServiceFault;
 
 /// The faults of `synod-service` that the simulation with timers must find.
@@ -36,83 +38,80 @@ pub struct Report {
     pub digest: u64,
 }
 
-/// Runs one simulation.
-///
-/// # Errors
-/// The first violation.
-pub fn run(seed: u64, fault: Option<Fault>) -> Result<Report, String> {
-    block_on(seed, fault.map(number), episodes::simulate(seed))
+/// What a run simulates.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Simulation {
+    /// Only the default group, with locks, watches and registers.
+    Plain,
+    /// Many groups, and an operator.
+    Groups,
+    /// The same, with two nodes that are preferred as leaders.
+    Preference,
+    /// Timers and local errors.
+    Timers,
 }
 
-/// Runs one simulation with groups.
-///
-/// # Errors
-/// The first violation.
-pub fn run_groups(seed: u64, fault: Option<Fault>) -> Result<Report, String> {
-    with_groups(seed, 0, fault)
-}
+impl Simulation {
+    /// Runs one seed.
+    ///
+    /// # Errors
+    /// The first violation.
+    pub fn run(self, seed: u64) -> Result<Report, String> {
+        let outcome = match self {
+            Self::Plain => block_on(seed, episodes::simulate),
+            Self::Timers => block_on(seed, timers::simulate),
+            Self::Groups | Self::Preference => {
+                let (gauges, preferred_hosts) =
+                    (groups::Gauges::default(), if self == Self::Groups { 0 } else { 2 });
+                let simulate = |seed| groups::simulate(seed, preferred_hosts, gauges.clone());
+                metrics::with_local_recorder(&gauges, || block_on(seed, simulate))
+            }
+        };
+        outcome.map_err(|violation| format!("{violation:#}"))
+    }
 
-fn with_groups(seed: u64, preferred_hosts: usize, fault: Option<Fault>) -> Result<Report, String> {
-    let gauges = groups::Gauges::default();
-    let simulation = groups::simulate(seed, preferred_hosts, gauges.clone());
-    metrics::with_local_recorder(&gauges, || block_on(seed, fault.map(number), simulation))
-}
+    /// The simulation that can find this fault.
+    pub fn revealing(fault: Fault) -> Self {
+        match groups::Episode::revealing(fault) {
+            Some(_) => Self::Groups,
+            None if fault == Fault::ForeignDatabase => Self::Timers,
+            None => Self::Plain,
+        }
+    }
 
-/// Runs one simulation with timers and local errors.
-///
-/// # Errors
-/// The first violation.
-pub fn run_timers(seed: u64, fault: Option<ServiceFault>) -> Result<Report, String> {
-    block_on(seed, fault.map(|fault| fault as u32), timers::simulate(seed))
-}
-
-/// Like [`find`], in the simulation with timers.
-pub fn find_with_timers(fault: ServiceFault, mut seeds: std::ops::Range<u64>) -> Option<(u64, String)> {
-    seeds.find_map(|seed| Some((seed, run_timers(seed, Some(fault)).err()?)))
-}
-
-fn number(fault: Fault) -> u32 {
-    fault::FIRST + fault as u32
-}
-
-fn block_on(
-    seed: u64,
-    fault: Option<u32>,
-    simulation: impl Future<Output = Result<Report, String>>,
-) -> Result<Report, String> {
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime.enable_time().start_paused(true);
-    #[cfg(tokio_unstable)]
-    runtime.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
-    let runtime = runtime.build().map_err(|error| error.to_string())?;
-    synod_plant::with(fault, || runtime.block_on(simulation))
+    fn find(self, fault: u32, mut seeds: impl Iterator<Item = u64>) -> Option<(u64, String)> {
+        synod_plant::with(Some(fault), || seeds.find_map(|seed| Some((seed, self.run(seed).err()?))))
+    }
 }
 
 /// The counter of each kind of episode. As many seeds in a row begin with all of them.
 pub fn episodes() -> impl Iterator<Item = &'static str> {
-    Episode::ALL.into_iter().map(Episode::name)
-}
-
-/// Whether only the simulation with groups can find this fault.
-pub fn needs_groups(fault: Fault) -> bool {
-    groups::Episode::revealing(fault).is_some()
+    Episode::value_variants().iter().map(|episode| episode.name())
 }
 
 /// The first of these seeds that reveals a fault, and the violation. To save time, it tries only runs that begin with a promising episode.
-pub fn find(fault: Fault, seeds: std::ops::Range<u64>) -> Option<(u64, String)> {
-    if fault == Fault::ForeignDatabase {
-        let run = |seed| block_on(seed, Some(number(fault)), timers::simulate(seed));
-        return seeds.into_iter().find_map(|seed| Some((seed, run(seed).err()?)));
-    }
-    if let Some(episode) = groups::Episode::revealing(fault) {
-        let needs_autopilot = matches!(fault, Fault::UncheckedAutopilot | Fault::ReadyBesideFormerVoter);
-        let mut seeds = seeds.filter(|seed| {
+pub fn find(fault: Fault, seeds: Range<u64>) -> Option<(u64, String)> {
+    let simulation = Simulation::revealing(fault);
+    let needs_autopilot = matches!(fault, Fault::UncheckedAutopilot | Fault::ReadyBesideFormerVoter);
+    let is_promising = |seed: &u64| match groups::Episode::revealing(fault) {
+        Some(episode) => {
             groups::Episode::first_of(*seed) == episode
                 && groups::Episode::has_autopilot(*seed) == needs_autopilot
-        });
-        return seeds.find_map(|seed| Some((seed, run_groups(seed, Some(fault)).err()?)));
-    }
-    let episode = Episode::revealing(fault);
-    let mut seeds = seeds.filter(|seed| Episode::first_of(*seed) == episode);
-    seeds.find_map(|seed| Some((seed, run(seed, Some(fault)).err()?)))
+        }
+        None => simulation == Simulation::Timers || Episode::first_of(*seed) == Episode::revealing(fault),
+    };
+    simulation.find(fault::FIRST + fault as u32, seeds.filter(is_promising))
+}
+
+/// Like [`find`], in the simulation with timers.
+pub fn find_with_timers(fault: ServiceFault, seeds: Range<u64>) -> Option<(u64, String)> {
+    Simulation::Timers.find(fault as u32, seeds)
+}
+
+fn block_on(seed: u64, simulate: impl AsyncFnOnce(u64) -> anyhow::Result<Report>) -> anyhow::Result<Report> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_time().start_paused(true);
+    #[cfg(tokio_unstable)]
+    runtime.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+    runtime.build()?.block_on(simulate(seed))
 }

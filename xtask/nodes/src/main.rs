@@ -3,14 +3,11 @@
 use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock};
 
 use clap::Parser;
 use indicatif::ProgressBar;
-use synod_node_check::{
-    Fault, Report, TIMER_FAULTS, find, find_with_timers, needs_groups, run, run_groups, run_timers,
-};
+use synod_node_check::{Fault, Simulation, TIMER_FAULTS, find, find_with_timers};
 use tokio::time::Instant;
 use tracing_subscriber::fmt::format::Writer;
 
@@ -45,26 +42,18 @@ struct Flags {
 }
 
 impl Flags {
-    fn run(&self, seed: u64) -> Result<Report, String> {
+    /// The chosen simulation, and the flag that selects it.
+    fn simulation(&self) -> (Simulation, &'static str) {
         match (self.groups, self.timers) {
-            (true, _) => run_groups(seed, None),
-            (_, true) => run_timers(seed, None),
-            _ => run(seed, None),
-        }
-    }
-
-    /// The flag that selects this simulation.
-    fn mode(&self) -> &'static str {
-        match (self.groups, self.timers) {
-            (true, _) => " --groups",
-            (_, true) => " --timers",
-            _ => "",
+            (true, _) => (Simulation::Groups, " --groups"),
+            (_, true) => (Simulation::Timers, " --timers"),
+            _ => (Simulation::Plain, ""),
         }
     }
 }
 
 fn fault(name: &str) -> Result<Fault, &'static str> {
-    Fault::ALL.iter().copied().find(|fault| fault.name() == name).ok_or("src/fault.rs has no such fault")
+    Fault::from_name(name).ok_or("src/fault.rs has no such fault")
 }
 
 fn main() -> ExitCode {
@@ -73,11 +62,9 @@ fn main() -> ExitCode {
         Some(seed) => {
             let timer: fn(&mut Writer<'_>) -> std::fmt::Result = simulated_time;
             tracing_subscriber::fmt().with_timer(timer).with_max_level(tracing::Level::DEBUG).init();
-            flags
-                .run(seed)
-                .inspect(|report| println!("{report:#?}"))
-                .inspect_err(|violation| println!("{violation}"))
-                .is_ok()
+            let (simulation, _) = flags.simulation();
+            let outcome = simulation.run(seed).inspect(|report| println!("{report:#?}"));
+            outcome.inspect_err(|violation| println!("{violation}")).is_ok()
         }
         None if flags.faults => plant(&flags),
         None => sweep(&flags),
@@ -92,9 +79,9 @@ fn simulated_time(out: &mut Writer<'_>) -> std::fmt::Result {
 }
 
 fn plant(flags: &Flags) -> bool {
+    let (simulation, _) = flags.simulation();
     let is_chosen = |fault: &&Fault| match flags.only.is_empty() {
-        true if flags.timers => **fault == Fault::ForeignDatabase,
-        true => !flags.groups || needs_groups(**fault),
+        true => simulation == Simulation::Plain || simulation == Simulation::revealing(**fault),
         false => flags.only.contains(fault),
     };
     let of_node = Fault::ALL.iter().filter(is_chosen).map(|it| (it.name(), find(*it, 0..flags.seeds)));
@@ -113,22 +100,21 @@ fn plant(flags: &Flags) -> bool {
 }
 
 fn sweep(flags: &Flags) -> bool {
-    let (seeds, mode) = (flags.seeds, flags.mode());
-    let (next, progress) = (AtomicU64::new(flags.from), ProgressBar::new(seeds));
+    let (seeds, (simulation, flag)) = (flags.seeds, flags.simulation());
+    let (waiting, progress) =
+        (Mutex::new(flags.from..flags.from.saturating_add(seeds)), ProgressBar::new(seeds));
     let totals = Mutex::new(BTreeMap::from([("violations", 0)]));
+    let next = || waiting.lock().ok()?.next();
     let work = || {
-        for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed))
-            .take_while(|seed| *seed < flags.from.saturating_add(seeds))
-        {
-            let counters = flags.run(seed).map_or_else(
-                |violation| {
-                    progress.suspend(|| {
-                        println!("{violation}; repeat it with: cargo xtask sim node{mode} --seed {seed}");
-                    });
+        for seed in std::iter::from_fn(next) {
+            let counters = match simulation.run(seed) {
+                Ok(report) => report.counters,
+                Err(violation) => {
+                    let command = format!("cargo xtask sim node{flag} --seed {seed}");
+                    progress.suspend(|| println!("{violation}; repeat it with: {command}"));
                     BTreeMap::from([("violations", 1)])
-                },
-                |report| report.counters,
-            );
+                }
+            };
             let mut totals = totals.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
             counters.into_iter().for_each(|(name, count)| *totals.entry(name).or_default() += count);
             progress.inc(1);

@@ -12,15 +12,16 @@ mod oracle;
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Error, Result};
 use synod_service::{CallError, Client};
 use synod_transport::rng::Rng;
 use tokio::time::{sleep, timeout};
 
 use crate::Report;
+use crate::hosts::{ELECTION_TIMEOUT, RECOVERY, eventually, retry};
 use crate::planted::groups::GroupSpec;
 use crate::planted::testing::Cluster;
 use crate::planted::{MemoryStorage, Node, NodeBuilder, Protocol, StartError};
-use crate::world::{ELECTION_TIMEOUT, RECOVERY};
 use alarms::{Alarms, Rows};
 pub(crate) use oracle::wrong_wall_clock;
 use oracle::{Command, GROUPS, Oracle};
@@ -30,13 +31,13 @@ const ACCIDENTS: usize = 5;
 const KIND: &str = "alarms";
 const LONGEST_DELAY_MS: u64 = 3000;
 
-pub(crate) async fn simulate(seed: u64) -> Result<Report, String> {
+pub(crate) async fn simulate(seed: u64) -> Result<Report> {
     Oracle::begin(seed);
     let ended = timeout(RECOVERY * 10, play(seed)).await;
-    Oracle::with(|it| it.verdict(ended.unwrap_or_else(|_| Err("the run doesn't end".to_owned()))))
+    Oracle::with(|it| it.verdict(ended.context("the run doesn't end").and_then(|it| it)))
 }
 
-async fn play(seed: u64) -> Result<(), String> {
+async fn play(seed: u64) -> Result<()> {
     let (mut rng, protocol) = (Rng::new(seed), if seed % 2 == 0 { Protocol::Raft } else { Protocol::Paxos });
     let snapshot_after = match seed % 3 {
         0 => 5,
@@ -44,11 +45,10 @@ async fn play(seed: u64) -> Result<(), String> {
         _ => u64::MAX,
     };
     let build = move |storage| builder(storage, protocol, snapshot_after);
-    let mut cluster = Cluster::start_with(NODES, build).await.map_err(text)?;
+    let mut cluster = Cluster::start_with(NODES, build).await?;
     let remote = cluster.remote();
-    remote.groups().create(KIND, GroupSpec::new(KIND).protocol(protocol)).await.map_err(text)?;
-    let clients: [Client<Alarms>; GROUPS] =
-        [remote.client(), remote.groups().open(KIND).await.map_err(text)?];
+    remote.groups().create(KIND, GroupSpec::new(KIND).protocol(protocol)).await?;
+    let clients: [Client<Alarms>; GROUPS] = [remote.client(), remote.groups().open(KIND).await?];
     let [default, other] = [0, 1].map(|group| (group, Rng::new(rng.next_u64())));
     tokio::select! {
         biased;
@@ -91,7 +91,7 @@ async fn use_group(client: &Client<Alarms>, (group, mut rng): (usize, Rng)) {
         match client.call(&command).await {
             Ok(position) => Oracle::with(|it| it.acknowledge(group, command, position)),
             Err(CallError::Unknown(_) | CallError::Unavailable(_)) => {}
-            Err(error) => Oracle::with(|it| it.violate(format!("a client has got an error: {error}"))),
+            Err(why) => Oracle::with(|it| it.events.violate(format!("a client has got an error: {why}"))),
         }
         if let Ok(rows) = client.ask_stale(&Rows).await {
             Oracle::with(|it| it.observe(group, &rows));
@@ -99,7 +99,7 @@ async fn use_group(client: &Client<Alarms>, (group, mut rng): (usize, Rng)) {
     }
 }
 
-async fn accidents(cluster: &mut Cluster<Alarms>, rng: &mut Rng) -> Result<(), String> {
+async fn accidents(cluster: &mut Cluster<Alarms>, rng: &mut Rng) -> Result<()> {
     for _ in 0..ACCIDENTS {
         sleep(Duration::from_millis(rng.below(1500))).await;
         let at = if rng.below(2) == 0 { cluster.leader().await } else { usize::from(rng.below(2) == 0) };
@@ -133,13 +133,13 @@ async fn accidents(cluster: &mut Cluster<Alarms>, rng: &mut Rng) -> Result<(), S
                 name
             }
         };
-        Oracle::with(|it| it.count(name));
+        Oracle::with(|it| it.events.count(name));
     }
     Ok(())
 }
 
 /// Kills a node, and may do something to its data.
-async fn harm(cluster: &mut Cluster<Alarms>, at: usize, kind: u64) -> Result<&'static str, String> {
+async fn harm(cluster: &mut Cluster<Alarms>, at: usize, kind: u64) -> Result<&'static str> {
     if kind == 4 {
         for at in 0..NODES {
             await_ready(cluster, at).await?;
@@ -156,46 +156,34 @@ async fn harm(cluster: &mut Cluster<Alarms>, at: usize, kind: u64) -> Result<&'s
         5 => ("stale databases", Oracle::with(|it| it.rewind_databases(at))),
         _ => ("foreign databases", Oracle::with(|it| it.swap_databases(at))),
     };
-    harmed.map(|()| name).map_err(text)
+    harmed?;
+    Ok(name)
 }
 
 /// If the node refuses a foreign database, this follows the advice in the error.
-async fn restart(cluster: &mut Cluster<Alarms>, at: usize) -> Result<(), String> {
+async fn restart(cluster: &mut Cluster<Alarms>, at: usize) -> Result<()> {
     let mut start = async || {
         Oracle::with(|it| it.starting = at);
         cluster.restart(at).await
     };
     let mut started = start().await;
-    if matches!(started, Err(StartError::Database(_)))
-        && Oracle::with(Oracle::remove_foreign_databases).map_err(text)?
-    {
+    if matches!(started, Err(StartError::Database(_))) && Oracle::with(Oracle::remove_foreign_databases)? {
         started = start().await;
     }
-    started.map_err(|error| format!("node {at} doesn't start: {error}"))
+    started.with_context(|| format!("node {at} doesn't start"))
 }
 
-async fn await_ready(cluster: &Cluster<Alarms>, at: usize) -> Result<(), String> {
-    let deadline = tokio::time::Instant::now() + RECOVERY;
-    loop {
-        match cluster.node(at).check_ready().await {
-            Err(_) if tokio::time::Instant::now() < deadline => sleep(ELECTION_TIMEOUT / 2).await,
-            ready => return ready.map_err(|why| format!("node {at} isn't ready: {why}")),
-        }
-    }
+async fn await_ready(cluster: &Cluster<Alarms>, at: usize) -> Result<()> {
+    let probe = async || cluster.node(at).check_ready().await.map_err(Error::msg);
+    eventually(probe).await.with_context(|| format!("node {at} isn't ready"))
 }
 
 /// Reads write nothing to the log, so the last timers fire without the help of a client.
-async fn audit(group: usize, client: &Client<Alarms>) -> Result<(), String> {
-    let deadline = tokio::time::Instant::now() + RECOVERY;
-    loop {
-        let rows = client.ask(&Rows).await.map_err(text)?;
-        match Oracle::with(|it| it.audit(group, &rows)) {
-            Err(_) if tokio::time::Instant::now() < deadline => sleep(ELECTION_TIMEOUT * 2).await,
-            audited => return audited,
-        }
-    }
-}
-
-fn text(error: impl std::fmt::Display) -> String {
-    format!("{error}")
+async fn audit(group: usize, client: &Client<Alarms>) -> Result<()> {
+    let attempt = async || match client.ask(&Rows).await {
+        Ok(rows) => Oracle::with(|it| it.audit(group, &rows)).map(Ok),
+        // Not worth another attempt.
+        Err(error) => Ok(Err(error.into())),
+    };
+    retry(RECOVERY, ELECTION_TIMEOUT * 2, attempt).await?
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use synod_node::Consistency;
 use synod_service::{Client, WatchError};
 use synod_transport::rng::Rng;
@@ -10,10 +11,11 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::history::History;
+use crate::hosts::{ELECTION_TIMEOUT, LedgerNode, Process};
 use crate::ledger::{Ledger, Length};
 use crate::planted::testing::MemoryNetwork;
 use crate::planted::{ChangeError, Lock, Locks, RegisterClient, Remote};
-use crate::world::{ELECTION_TIMEOUT, Process, World};
+use crate::world::World;
 
 pub(crate) const LOCK: &str = "lock";
 pub(crate) const TTL: Duration = ELECTION_TIMEOUT.saturating_mul(3);
@@ -54,10 +56,10 @@ impl Workload {
         Self { hosts, tasks, stop }
     }
 
-    pub(crate) async fn finish(mut self) -> Result<(), String> {
+    pub(crate) async fn finish(mut self) -> Result<()> {
         self.stop.cancel();
         while let Some(ended) = self.tasks.join_next().await {
-            ended.map_err(|error| error.to_string())?;
+            ended?;
         }
         Ok(())
     }
@@ -79,9 +81,7 @@ impl User {
     /// The history has the results.
     async fn call_once(&mut self, client: &Client<Ledger>) {
         let short = Duration::from_millis(self.rng.between(1, 1500));
-        let write = async |client: &Client<Ledger>| {
-            drop(self.history.write(None, async |write| client.call(&write).await).await);
-        };
+        let write = async |client: &Client<Ledger>| drop(self.history.append(client).await);
         match self.rng.below(6) {
             0 | 1 => drop(self.history.read(client.ask(&Length)).await),
             2 => write(&client.clone().with_timeout(short)).await,
@@ -98,11 +98,7 @@ impl User {
             let Some(node) = process.node() else { continue };
             let work = async {
                 match self.rng.below(4) {
-                    0 => drop(
-                        self.history
-                            .read(node.read(Consistency::Linearizable, |ledger| ledger.0.len()))
-                            .await,
-                    ),
+                    0 => drop(self.history.read(length_on(&node)).await),
                     1 => self.read_counter(&node.registers()).await,
                     _ => self.call_once(&node.client()).await,
                 }
@@ -123,11 +119,7 @@ impl User {
                 match change {
                     Ok(change) => {
                         length += 1;
-                        events.count("changes that were watched");
-                        events.expect(change.reply == length, || {
-                            format!("a watcher got change {} instead of {length}", change.reply)
-                        });
-                        events.watched.push((length, change.command));
+                        events.watch(length, change.reply, change.command);
                     }
                     Err(WatchError::NoQuorum) => events.count("watches without a quorum"),
                     Err(error) => {
@@ -202,6 +194,11 @@ pub(crate) fn note_holder(history: &History, lock: &Lock) {
         format!("holder {} has the lock together with {rival:?}", lock.token())
     });
     events.holders.push((**lock).clone());
+}
+
+/// A linearizable read of a node's own ledger.
+pub(crate) async fn length_on(node: &LedgerNode) -> Result<usize> {
+    Ok(node.read(Consistency::Linearizable, |ledger| ledger.0.len()).await?)
 }
 
 pub(crate) fn count_in(value: Option<&[u8]>) -> u64 {

@@ -2,32 +2,31 @@
 
 use std::collections::BTreeMap;
 
-use synod_node_check::{
-    Fault, TIMER_FAULTS, episodes, find, find_with_timers, run, run_groups, run_timers, run_with_preference,
-};
+use synod_node_check::Simulation::{Groups, Plain, Preference, Timers};
+use synod_node_check::{Fault, TIMER_FAULTS, episodes, find, find_with_timers};
 
 #[test]
 fn a_run_passes_unless_a_fault_is_planted() {
     let (seed, _) =
         find(Fault::ResponsesInOrder, 0..400).unwrap_or_else(|| panic!("no run reveals the fault"));
-    assert_eq!(run(seed, None).err(), None);
+    assert_eq!(Plain.run(seed).err(), None);
 }
 
 #[test]
 fn groups_serve_and_erase_their_replicas() {
-    let report = run_groups(2, None).unwrap_or_else(|violation| panic!("{violation}"));
+    let report = Groups.run(2).unwrap_or_else(|violation| panic!("{violation}"));
     for name in ["groups that were deleted", "replicas that were erased", "reads", "writes"] {
         assert!(report.counters.contains_key(name), "no {name} in {report:?}");
     }
     #[cfg(tokio_unstable)]
-    assert_eq!(run_groups(2, None), Ok(report), "a seed repeats its run exactly");
+    assert_eq!(Groups.run(2), Ok(report), "a seed repeats its run exactly");
 }
 
 #[test]
 fn real_nodes_survive_every_kind_of_episode() {
     let mut seen = BTreeMap::new();
     for seed in 0..episodes().count() as u64 {
-        seen.extend(run(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")).counters);
+        seen.extend(Plain.run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")).counters);
     }
     let missing: Vec<_> = episodes().filter(|name| !seen.contains_key(name)).collect();
     assert!(missing.is_empty(), "no run had {missing:?}");
@@ -35,7 +34,7 @@ fn real_nodes_survive_every_kind_of_episode() {
 
 #[test]
 fn leadership_returns_to_the_preferred_nodes() {
-    let failed: Vec<_> = (0..8).filter_map(|seed| Some((seed, run_with_preference(seed).err()?))).collect();
+    let failed: Vec<_> = (0..8).filter_map(|seed| Some((seed, Preference.run(seed).err()?))).collect();
     assert!(failed.is_empty(), "{failed:#?}");
 }
 
@@ -43,7 +42,7 @@ fn leadership_returns_to_the_preferred_nodes() {
 #[test]
 fn a_seed_repeats_a_run_exactly() {
     for seed in 0..2 {
-        assert_eq!(run(seed, None), run(seed, None));
+        assert_eq!(Plain.run(seed), Plain.run(seed));
     }
 }
 
@@ -57,9 +56,7 @@ fn every_planted_fault_is_found() {
 fn timers_survive_every_accident_and_their_planted_faults_are_found() {
     let mut seen = BTreeMap::new();
     for seed in 0..10 {
-        seen.extend(
-            run_timers(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")).counters,
-        );
+        seen.extend(Timers.run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")).counters);
     }
     assert_eq!(seen.len(), 11, "{seen:?}");
     let missed: Vec<_> =

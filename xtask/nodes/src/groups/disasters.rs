@@ -3,24 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use anyhow::{Context as _, Result, bail, ensure};
 use futures_util::future::join;
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, seeds};
-use super::operator::{admin, await_all, choose_majority, keep_one_copy, repeat};
+use super::operator::{await_all, choose_majority, keep_one_copy, repeat};
 use super::settle::await_sleep;
 use super::tenants::{NAMES, Tenants};
+use crate::hosts::{ELECTION_TIMEOUT, VOTERS};
 use crate::planted::backup::BackupError;
 use crate::planted::groups::{GroupError, GroupInfo, ReplicaState};
 use crate::planted::{Remote, StartError};
-use crate::world::{ELECTION_TIMEOUT, VOTERS};
 
 /// A group loses two of its three disks. Its replicas were asleep, so the survivor has every write, and the recovery may lose none.
-pub(super) async fn recover_group(
-    cluster: &mut Cluster,
-    tenants: &mut Tenants,
-    faults: usize,
-) -> Result<(), String> {
+pub(super) async fn recover_group(cluster: &mut Cluster, tenants: &mut Tenants, faults: usize) -> Result<()> {
     let lost = choose_majority(cluster, tenants).await?;
     let (ids, are_absent) = (cluster.recover().await?, cluster.pick(2) == 0);
     tenants.is_idle.send_replace(true);
@@ -38,7 +35,7 @@ pub(super) async fn recover_group(
     for name in repeat(cluster, faults, async |cluster| lost_groups(cluster).await).await? {
         repeat(cluster, faults, async |cluster| {
             let recovered = cluster.groups().with_timeout(ELECTION_TIMEOUT * 4).recover(&name).await;
-            recovered.map_err(|error| format!("the group {name:?} can't be recovered: {error}"))
+            recovered.with_context(|| format!("the group {name:?} can't be recovered"))
         })
         .await?;
         cluster.history.lock().count("groups that were recovered");
@@ -48,19 +45,15 @@ pub(super) async fn recover_group(
 }
 
 /// Some time after a backup, a group loses its only disk, or the operator wants its earlier content back. The other groups may lose nothing.
-pub(super) async fn restore_group(
-    cluster: &mut Cluster,
-    tenants: &mut Tenants,
-    faults: usize,
-) -> Result<(), String> {
+pub(super) async fn restore_group(cluster: &mut Cluster, tenants: &mut Tenants, faults: usize) -> Result<()> {
     let ([name, ..], is_lost) = (NAMES, cluster.pick(2) == 0);
     let lost = if is_lost { Some(keep_one_copy(cluster, tenants, name).await?) } else { None };
-    let directory = tempfile::tempdir().map_err(|error| format!("no directory for a backup: {error}"))?;
+    let directory = tempfile::tempdir().context("no directory for a backup")?;
     let (backup, saved) = (directory.path().join("backup"), tenants.acknowledged());
     // Faults could move the only replica.
     back_up(cluster, &backup, if is_lost { 0 } else { faults }).await?;
     cluster.pause(1000).await;
-    let old = cluster.groups().get(name).await.map_err(|error| error.to_string())?.id;
+    let old = cluster.groups().get(name).await?.id;
     if let Some(at) = lost {
         let id = cluster.id(at).await?;
         tenants.give_up(name);
@@ -69,15 +62,15 @@ pub(super) async fn restore_group(
     } else {
         match cluster.groups().restore(name, &backup, |_, _| ()).await {
             Err(BackupError::Restore(_, GroupError::Refused(_))) => tenants.delete(name).await?,
-            other => return Err(format!("the restore of a group that has replicas returned {other:?}")),
+            other => bail!("the restore of a group that has replicas returned {other:?}"),
         }
     }
     let group = repeat(cluster, faults, async |cluster| try_restore(cluster, name, &backup).await).await?;
     cluster.history.lock().count("groups that were restored");
     repeat(cluster, faults, async |cluster| {
-        let report = admin(cluster).with_timeout(ELECTION_TIMEOUT * 4).redundancy().await;
-        let at_risk = report.map_err(|error| format!("no status: {error}"))?.at_risk;
-        at_risk.iter().find(|it| it.name == name).map_or(Ok(()), |it| Err(format!("the status lists {it:?}")))
+        let report = cluster.admin().with_timeout(ELECTION_TIMEOUT * 4).redundancy().await;
+        let at_risk = report.context("no status")?.at_risk;
+        at_risk.iter().find(|it| it.name == name).map_or(Ok(()), |it| bail!("the status lists {it:?}"))
     })
     .await?;
     await_all(cluster, 0).await?;
@@ -90,13 +83,13 @@ pub(super) async fn restore(
     tenants: &mut Tenants,
     at: usize,
     faults: usize,
-) -> Result<(), String> {
-    let directory = tempfile::tempdir().map_err(|error| format!("no directory for a backup: {error}"))?;
+) -> Result<()> {
+    let directory = tempfile::tempdir().context("no directory for a backup")?;
     let (backup, saved) = (directory.path().join("backup"), tenants.acknowledged());
     back_up(cluster, &backup, faults).await?;
     cluster.pause(1000).await;
     tenants.stop_users().await?;
-    cluster.settings.has_list = true;
+    cluster.setup.settings.has_list = true;
     if cluster.pick(3) == 0 {
         restore_beside_old_cluster(cluster, at, &backup).await?;
     }
@@ -115,14 +108,14 @@ pub(super) async fn recover_cluster(
     tenants: &mut Tenants,
     survivor: usize,
     faults: usize,
-) -> Result<(), String> {
+) -> Result<()> {
     let (id, mut saved) = (cluster.id(survivor).await?, tenants.acknowledged());
     let groups = repeat(cluster, 0, async |cluster| placement_at_rest(cluster).await).await?;
     let elsewhere = groups.into_iter().filter(|it| it.replicas.iter().all(|it| it.node != Some(id)));
     let (gone_ids, gone): (BTreeSet<_>, BTreeSet<_>) = elsewhere.map(|it| (it.id, it.name)).unzip();
     saved.retain(|id, _| !gone_ids.contains(id));
     tenants.stop_users().await?;
-    cluster.settings.has_list = true;
+    cluster.setup.settings.has_list = true;
     (0..cluster.size).filter(|at| *at != survivor).for_each(|at| cluster.wipe(at));
     if cluster.pick(2) == 0 {
         cluster.heal();
@@ -130,12 +123,10 @@ pub(super) async fn recover_cluster(
     }
     cluster.crash(survivor);
     let recovered = cluster.builder(survivor).recover().await;
-    recovered.map_err(|error| format!("host {survivor} can't be recovered: {error}"))?;
+    recovered.with_context(|| format!("host {survivor} can't be recovered"))?;
     resume(cluster, tenants, &saved, faults).await?;
     let reported = lost_groups(cluster).await?;
-    if reported != gone {
-        return Err(format!("the status shows the groups {reported:?} as lost instead of {gone:?}"));
-    }
+    ensure!(reported == gone, "the status shows the groups {reported:?} as lost instead of {gone:?}");
     for name in NAMES.into_iter().filter(|name| reported.contains(*name)) {
         tenants.delete(name).await?;
         tenants.create(name).await?;
@@ -144,46 +135,46 @@ pub(super) async fn recover_cluster(
 }
 
 /// The groups, if no replica moves for a while. Without faults, every replica has all earlier writes by then.
-async fn placement_at_rest(cluster: &Cluster) -> Result<Vec<GroupInfo>, String> {
-    let list = async || cluster.groups().list().await.map_err(|error| error.to_string());
+async fn placement_at_rest(cluster: &Cluster) -> Result<Vec<GroupInfo>> {
+    let list = async || cluster.groups().list().await;
     let before = list().await?;
     sleep(ELECTION_TIMEOUT * 2).await;
     let after = list().await?;
     let is_active = after.iter().flat_map(|it| &it.replicas).all(|it| it.state == ReplicaState::Active);
-    if before == after && is_active { Ok(after) } else { Err(format!("replicas still move: {after:?}")) }
+    if before == after && is_active { Ok(after) } else { bail!("replicas still move: {after:?}") }
 }
 
-async fn remove_by_force(cluster: &mut Cluster, id: u64, faults: usize) -> Result<(), String> {
+async fn remove_by_force(cluster: &mut Cluster, id: u64, faults: usize) -> Result<()> {
     repeat(cluster, faults, async |cluster| {
-        let removed = admin(cluster).with_timeout(ELECTION_TIMEOUT).forced().remove(id).await;
-        removed.map_err(|error| format!("node {id} can't be removed by force: {error}"))
+        let removed = cluster.admin().with_timeout(ELECTION_TIMEOUT).forced().remove(id).await;
+        removed.with_context(|| format!("node {id} can't be removed by force"))
     })
     .await
 }
 
 /// An attempt that seemed to fail may have left a replica. Then the next one is refused, and the operator deletes the group.
-async fn try_restore(cluster: &Cluster, name: &str, backup: &Path) -> Result<GroupInfo, String> {
+async fn try_restore(cluster: &Cluster, name: &str, backup: &Path) -> Result<GroupInfo> {
     let groups = cluster.groups().with_timeout(ELECTION_TIMEOUT * 4);
     let restored = groups.restore(name, backup, |_, _| ()).await;
     if matches!(restored, Err(BackupError::Restore(_, GroupError::Refused(_))))
         && groups.get(name).await.is_ok_and(|it| it.replicas.iter().any(|it| it.node.is_some()))
     {
         cluster.history.lock().count("restored groups that were deleted for another attempt");
-        groups.delete(name).await.map_err(|error| format!("the group {name:?} can't be deleted: {error}"))?;
+        groups.delete(name).await.with_context(|| format!("the group {name:?} can't be deleted"))?;
     }
-    restored.map_err(|error| error.to_string())
+    Ok(restored?)
 }
 
 /// The groups that `synodctl status` shows to have lost their quorum for good.
-async fn lost_groups(cluster: &Cluster) -> Result<BTreeSet<String>, String> {
-    let report = admin(cluster).with_timeout(ELECTION_TIMEOUT * 4).redundancy().await;
-    let at_risk = report.map_err(|error| format!("no status: {error}"))?.at_risk;
+async fn lost_groups(cluster: &Cluster) -> Result<BTreeSet<String>> {
+    let report = cluster.admin().with_timeout(ELECTION_TIMEOUT * 4).redundancy().await;
+    let at_risk = report.context("no status")?.at_risk;
     Ok(at_risk.into_iter().filter(|it| it.is_quorum_lost).map(|it| it.name).collect())
 }
 
 /// A backup may fail while faults strike, but not afterwards.
-async fn back_up(cluster: &mut Cluster, path: &Path, faults: usize) -> Result<(), String> {
-    let admin = admin(cluster);
+async fn back_up(cluster: &mut Cluster, path: &Path, faults: usize) -> Result<()> {
+    let admin = cluster.admin();
     let disturbance = async {
         for _ in 0..faults {
             cluster.pause(60).await;
@@ -197,21 +188,21 @@ async fn back_up(cluster: &mut Cluster, path: &Path, faults: usize) -> Result<()
     if let Err(error) = taken {
         tracing::info!(%error, "the backup has failed");
         cluster.history.lock().count("backups that were repeated");
-        admin.backup(path).await.map_err(|error| format!("no backup: {error}"))?;
+        admin.backup(path).await.context("no backup")?;
     }
     Ok(())
 }
 
-async fn restore_on(cluster: &mut Cluster, at: usize, backup: &Path) -> Result<(), String> {
+async fn restore_on(cluster: &mut Cluster, at: usize, backup: &Path) -> Result<()> {
     let restored = cluster.builder(at).restore(backup).await;
-    restored.map_err(|error| format!("host {at} can't restore the backup: {error}"))?;
+    restored.with_context(|| format!("host {at} can't restore the backup"))?;
     let storage = cluster.host(at).storage.clone();
-    cluster.stores.restored(at, &storage);
+    cluster.setup.stores.lock().restored(at, &storage);
     Ok(())
 }
 
 /// The operator forgets to stop the other nodes.
-async fn restore_beside_old_cluster(cluster: &mut Cluster, at: usize, backup: &Path) -> Result<(), String> {
+async fn restore_beside_old_cluster(cluster: &mut Cluster, at: usize, backup: &Path) -> Result<()> {
     cluster.wipe(at);
     restore_on(cluster, at, backup).await?;
     cluster.restart(at);
@@ -220,11 +211,11 @@ async fn restore_beside_old_cluster(cluster: &mut Cluster, at: usize, backup: &P
     }
     // The watch for a second cluster has the better message, if it finds one.
     sleep(ELECTION_TIMEOUT * 4).await;
-    Err(format!("the restored host {at} starts next to the old cluster"))
+    bail!("the restored host {at} starts next to the old cluster")
 }
 
 /// The operator restores on three hosts, as for etcd, and empties the data directories of the nodes that then refuse to start.
-async fn restore_everywhere(cluster: &mut Cluster, backup: &Path) -> Result<(), String> {
+async fn restore_everywhere(cluster: &mut Cluster, backup: &Path) -> Result<()> {
     for at in 0..VOTERS {
         restore_on(cluster, at, backup).await?;
     }
@@ -241,14 +232,14 @@ async fn restore_everywhere(cluster: &mut Cluster, backup: &Path) -> Result<(), 
     Ok(())
 }
 
-async fn is_refused(cluster: &mut Cluster, at: usize) -> Result<bool, String> {
+async fn is_refused(cluster: &mut Cluster, at: usize) -> Result<bool> {
     match cluster.started(at).await? {
         Ok(_) => Ok(false),
         Err(StartError::OtherCluster(_)) => {
             cluster.history.lock().count("restored nodes that refused to start");
             Ok(true)
         }
-        Err(error) => Err(format!("the restored host {at} can't start: {error}")),
+        Err(error) => bail!("the restored host {at} can't start: {error}"),
     }
 }
 
@@ -258,7 +249,7 @@ async fn resume(
     tenants: &mut Tenants,
     saved: &BTreeMap<u64, usize>,
     faults: usize,
-) -> Result<(), String> {
+) -> Result<()> {
     cluster.operator = Remote::connect_on(cluster.network.host(), seeds());
     cluster.heal();
     await_all(cluster, faults.min(1)).await?;

@@ -1,21 +1,21 @@
 //! What happens to a cluster with groups. At most one disk or replica is lost by accident before it has settled again.
 
-use std::sync::PoisonError;
-
+use anyhow::{Context as _, Result, bail};
+use clap::ValueEnum;
 use futures_util::future::{join, join_all};
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{Cluster, MAX_HOSTS};
 use super::settings::REPLACE_AFTER;
-use super::settle::{await_sleep, eventually, settle};
+use super::settle::{await_sleep, settle};
 use super::stores::replicas;
 use super::tenants::{NAMES, Tenants};
 use super::{disasters, operator};
 use crate::Fault;
-use crate::world::{ELECTION_TIMEOUT, RECOVERY, VOTERS};
+use crate::hosts::{ELECTION_TIMEOUT, VOTERS, eventually};
 
 /// The operator's episodes come last.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
 pub(crate) enum Episode {
     Chaos,
     Sleep,
@@ -40,38 +40,15 @@ pub(crate) enum Episode {
 }
 
 impl Episode {
-    const ALL: [Self; 20] = [
-        Self::Chaos,
-        Self::Sleep,
-        Self::Churn,
-        Self::MissedDeletion,
-        Self::Resize,
-        Self::Drain,
-        Self::Outage,
-        Self::PowerFailure,
-        Self::LostDisk,
-        Self::LostLog,
-        Self::DamagedReplica,
-        Self::ReplaceWhenReady,
-        Self::Roll,
-        Self::LongOutage,
-        Self::MissingVolume,
-        Self::Scale,
-        Self::RecoverGroup,
-        Self::RestoreGroup,
-        Self::Restore,
-        Self::RecoverCluster,
-    ];
-
     /// The episode with which a run begins.
     pub(crate) fn first_of(seed: u64) -> Self {
-        let at = usize::try_from(seed % Self::ALL.len() as u64).unwrap_or(0);
-        Self::ALL.get(at).copied().unwrap_or(Self::Chaos)
+        let at = usize::try_from(seed % Self::value_variants().len() as u64).unwrap_or(0);
+        Self::value_variants().get(at).copied().unwrap_or(Self::Chaos)
     }
 
     /// Of the runs that begin with one of the operator's episodes, every other one has an autopilot.
     pub(crate) fn has_autopilot(seed: u64) -> bool {
-        let count = Self::ALL.len() as u64;
+        let count = Self::value_variants().len() as u64;
         Self::first_of(seed).is_manual() && (seed / count + seed % count) % 2 == 1
     }
 
@@ -80,9 +57,10 @@ impl Episode {
     /// Only an operator knows what to do about the nodes that an autopilot removes.
     pub(super) fn second_of(seed: u64) -> Self {
         let has_autopilot = Self::has_autopilot(seed);
-        let fitting = Vec::from_iter(Self::ALL.into_iter().filter(|it| it.is_manual() || !has_autopilot));
+        let all = Self::value_variants();
+        let fitting = Vec::from_iter(all.iter().copied().filter(|it| it.is_manual() || !has_autopilot));
         // Two rounds have the same pairs, because one of them may have an autopilot.
-        let distance = (seed / (2 * Self::ALL.len() as u64) + 5) % fitting.len() as u64;
+        let distance = (seed / (2 * all.len() as u64) + 5) % fitting.len() as u64;
         let mut following = fitting.into_iter().cycle().skip_while(|it| *it != Self::first_of(seed));
         following.nth(usize::try_from(distance).unwrap_or(0)).unwrap_or(Self::Roll)
     }
@@ -134,7 +112,7 @@ impl Episode {
         }
     }
 
-    pub(super) async fn play(self, cluster: &mut Cluster, tenants: &mut Tenants) -> Result<(), String> {
+    pub(super) async fn play(self, cluster: &mut Cluster, tenants: &mut Tenants) -> Result<()> {
         let (at, faults) = (cluster.pick(cluster.size), cluster.pick(4));
         tracing::info!(episode = ?self, at, faults, cluster.size);
         match self {
@@ -163,7 +141,7 @@ impl Episode {
     }
 
     /// Half of the time, replicas are moving.
-    async fn lose_data(self, cluster: &mut Cluster, tenants: &mut Tenants, at: usize) -> Result<(), String> {
+    async fn lose_data(self, cluster: &mut Cluster, tenants: &mut Tenants, at: usize) -> Result<()> {
         tenants.make_redundant().await?;
         if cluster.size < MAX_HOSTS && cluster.pick(2) == 0 {
             cluster.size += 1;
@@ -177,7 +155,7 @@ impl Episode {
             Self::LostDisk => cluster.wipe(at),
             Self::LostLog => storage.lose_replicas(),
             _ => {
-                cluster.damaged.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
+                cluster.setup.damaged.lock().insert(id);
                 for replica in replicas(&storage).values() {
                     replica.set_log_damaged(cluster.pick(2) == 0);
                     replica.set_snapshot_damaged(cluster.pick(2) == 0);
@@ -190,7 +168,7 @@ impl Episode {
 }
 
 /// All replicas fall asleep. Then the groups serve without one node, and no read on that node is stale.
-async fn fail_asleep(cluster: &mut Cluster, tenants: &Tenants, at: usize) -> Result<(), String> {
+async fn fail_asleep(cluster: &mut Cluster, tenants: &Tenants, at: usize) -> Result<()> {
     let (ids, groups) = (cluster.recover().await?, cluster.running(at).await?.groups());
     let local =
         join_all(tenants.live().map(async |it| Some((&it.group, it.group.open(&groups).await?)))).await;
@@ -207,7 +185,7 @@ async fn fail_asleep(cluster: &mut Cluster, tenants: &Tenants, at: usize) -> Res
 }
 
 /// Groups are deleted and created again during faults, some before their replicas have started.
-async fn churn(cluster: &mut Cluster, tenants: &mut Tenants, faults: usize) -> Result<(), String> {
+async fn churn(cluster: &mut Cluster, tenants: &mut Tenants, faults: usize) -> Result<()> {
     let mut rng = cluster.rng.fork(2);
     let changes = async {
         for name in NAMES.into_iter().rev().take(2) {
@@ -224,7 +202,7 @@ async fn churn(cluster: &mut Cluster, tenants: &mut Tenants, faults: usize) -> R
 }
 
 /// A node is away while a group is deleted. Once it has erased its replica, it restarts from a catalog that still has it.
-async fn miss_deletion(cluster: &mut Cluster, tenants: &mut Tenants, at: usize) -> Result<(), String> {
+async fn miss_deletion(cluster: &mut Cluster, tenants: &mut Tenants, at: usize) -> Result<()> {
     let name = NAMES.get(cluster.pick(NAMES.len())).copied().unwrap_or_default();
     cluster.snapshot(at).await;
     fail(cluster, at);
@@ -245,7 +223,7 @@ async fn miss_deletion(cluster: &mut Cluster, tenants: &mut Tenants, at: usize) 
 }
 
 /// A node joins, or the last one is removed while it runs or after it has gone.
-async fn resize(cluster: &mut Cluster, tenants: &mut Tenants, faults: usize) -> Result<(), String> {
+async fn resize(cluster: &mut Cluster, tenants: &mut Tenants, faults: usize) -> Result<()> {
     if cluster.size == VOTERS || cluster.size < MAX_HOSTS && cluster.pick(2) == 0 {
         cluster.size += 1;
         cluster.restart(cluster.size - 1);
@@ -254,7 +232,7 @@ async fn resize(cluster: &mut Cluster, tenants: &mut Tenants, faults: usize) -> 
     // The removal of a node that is silent waits for no move.
     tenants.make_redundant().await?;
     let last = cluster.size - 1;
-    let (id, admin) = (cluster.id(last).await?, cluster.operator.admin().with_timeout(RECOVERY));
+    let (id, admin) = (cluster.id(last).await?, cluster.admin());
     if cluster.pick(3) == 0 {
         cluster.crash(last);
         cluster.pause(4000).await;
@@ -262,11 +240,11 @@ async fn resize(cluster: &mut Cluster, tenants: &mut Tenants, faults: usize) -> 
     cluster.size = last;
     let (removed, disturbed) = join(admin.remove(id), cluster.disturb(faults)).await;
     cluster.wipe(last);
-    disturbed.and(removed.map_err(|error| format!("node {id} can't be removed: {error}")))
+    disturbed.and(removed.with_context(|| format!("node {id} can't be removed")))
 }
 
 /// The groups then need neither the drained node nor one more. Or the drain is called off.
-async fn drain(cluster: &mut Cluster, tenants: &mut Tenants, at: usize, faults: usize) -> Result<(), String> {
+async fn drain(cluster: &mut Cluster, tenants: &mut Tenants, at: usize, faults: usize) -> Result<()> {
     cluster.size = cluster.size.max(VOTERS + 1);
     cluster.recover().await?;
     let (id, groups) = (cluster.id(at).await?, cluster.groups());
@@ -275,22 +253,22 @@ async fn drain(cluster: &mut Cluster, tenants: &mut Tenants, at: usize, faults: 
         join(begun.drain(id), cluster.disturb(faults)).await.1?;
     } else {
         let (drained, disturbed) = join(groups.drain(id), cluster.disturb(faults)).await;
-        disturbed.and(drained.map_err(|error| format!("node {id} can't be drained: {error}")))?;
+        disturbed.and(drained.with_context(|| format!("node {id} can't be drained")))?;
         let storage = cluster.host(at).storage.clone();
         eventually(async || match replicas(&storage).len() {
             0 => Ok(()),
-            left => Err(format!("the drained node {id} still stores {left} replicas")),
+            left => bail!("the drained node {id} still stores {left} replicas"),
         })
         .await?;
         let other = (at + 1 + cluster.pick(cluster.size - 1)) % cluster.size;
         fail(cluster, other);
         tenants.serve(3).await?;
     }
-    groups.undrain(id).await.map_err(|error| format!("node {id} can't be undrained: {error}"))
+    groups.undrain(id).await.with_context(|| format!("node {id} can't be undrained"))
 }
 
 /// A node returns with replicas that are being replaced, or have been.
-async fn outage(cluster: &mut Cluster, at: usize, faults: usize) -> Result<(), String> {
+async fn outage(cluster: &mut Cluster, at: usize, faults: usize) -> Result<()> {
     cluster.size = cluster.size.max(VOTERS + 1);
     cluster.recover().await?;
     fail(cluster, at);
@@ -300,7 +278,7 @@ async fn outage(cluster: &mut Cluster, at: usize, faults: usize) -> Result<(), S
 }
 
 /// One node returns later than the others.
-async fn power_failure(cluster: &mut Cluster, late: usize) -> Result<(), String> {
+async fn power_failure(cluster: &mut Cluster, late: usize) -> Result<()> {
     cluster.pause(500).await;
     (0..cluster.size).for_each(|at| cluster.crash(at));
     (0..cluster.size).filter(|at| *at != late).for_each(|at| cluster.restart(at));

@@ -1,16 +1,15 @@
 //! What the nodes say about their replicas in their metrics.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 
-/// By node and state.
-type Values = BTreeMap<(u64, String), Arc<AtomicU64>>;
+use crate::shared::Shared;
 
-#[derive(Clone, Default)]
-pub(crate) struct Gauges(Arc<Mutex<Values>>);
+/// By node and state.
+pub(crate) type Gauges = Shared<BTreeMap<(u64, String), Arc<AtomicU64>>>;
 
 impl Gauges {
     /// How many replicas of a node are in these states. `None` before it has said so.
@@ -29,10 +28,6 @@ impl Gauges {
     /// Drops the values of a node that has crashed.
     pub(super) fn forget(&self, node: u64) {
         self.lock().retain(|(id, _), _| *id != node);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Values> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

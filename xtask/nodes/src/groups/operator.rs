@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Error, Result, bail, ensure};
 use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep};
 
@@ -11,8 +12,8 @@ use super::cluster::{Cluster, MAX_HOSTS};
 use super::settings::SETTLING;
 use super::settle::settle;
 use super::tenants::{NAMES, Tenants};
-use crate::planted::{Admin, AdminError};
-use crate::world::{ELECTION_TIMEOUT, RECOVERY, VOTERS};
+use crate::hosts::{ELECTION_TIMEOUT, RECOVERY, VOTERS};
+use crate::planted::AdminError;
 
 /// How often the operator looks again.
 const POLL: Duration = Duration::from_millis(50);
@@ -29,7 +30,7 @@ enum Signal {
 }
 
 /// Replaces every node, and waits only for `/readyz`. Nothing else fails meanwhile.
-pub(super) async fn replace_when_ready(cluster: &mut Cluster, tenants: &mut Tenants) -> Result<(), String> {
+pub(super) async fn replace_when_ready(cluster: &mut Cluster, tenants: &mut Tenants) -> Result<()> {
     tenants.make_redundant().await?;
     settle(cluster, tenants).await?;
     for at in 0..cluster.size {
@@ -42,7 +43,7 @@ pub(super) async fn replace_when_ready(cluster: &mut Cluster, tenants: &mut Tena
 }
 
 /// Replaces some nodes and restarts the others, as for an upgrade, while faults strike. A hasty operator doesn't wait for `/readyz`, as after a timeout.
-pub(super) async fn roll(cluster: &mut Cluster, tenants: &mut Tenants, faults: usize) -> Result<(), String> {
+pub(super) async fn roll(cluster: &mut Cluster, tenants: &mut Tenants, faults: usize) -> Result<()> {
     tenants.make_redundant().await?;
     let (first, is_hasty) = (cluster.pick(cluster.size), cluster.pick(2) == 0);
     for at in (first..).take(VOTERS).map(|at| at % cluster.size).collect::<Vec<_>>() {
@@ -62,7 +63,7 @@ pub(super) async fn roll(cluster: &mut Cluster, tenants: &mut Tenants, faults: u
 }
 
 /// Adds voters or learners, drains and replaces a node, and removes nodes again, while faults strike. Groups may have a single replica.
-pub(super) async fn scale(cluster: &mut Cluster, faults: usize) -> Result<(), String> {
+pub(super) async fn scale(cluster: &mut Cluster, faults: usize) -> Result<()> {
     let (before, adds_voters) = (cluster.size, cluster.pick(2) == 0);
     for at in before..MAX_HOSTS {
         cluster.host(at).votes |= adds_voters;
@@ -89,31 +90,30 @@ pub(super) async fn scale(cluster: &mut Cluster, faults: usize) -> Result<(), St
 }
 
 /// Two nodes of a group are down for long. The autopilot, or else the operator, tries to remove both. Then those that are still members return.
-pub(super) async fn long_outage(cluster: &mut Cluster, tenants: &mut Tenants) -> Result<(), String> {
+pub(super) async fn long_outage(cluster: &mut Cluster, tenants: &mut Tenants) -> Result<()> {
     let down = choose_majority(cluster, tenants).await?;
     down.iter().for_each(|(at, _)| cluster.crash(*at));
     sleep(if cluster.has_autopilot() { SETTLING * 4 } else { ELECTION_TIMEOUT }).await;
     for (_, id) in down.into_iter().filter(|_| !cluster.has_autopilot()) {
-        match admin(cluster).remove(id).await {
+        match cluster.admin().remove(id).await {
             Ok(()) => {}
             Err(AdminError::Refused(_)) => cluster.history.lock().count("removals that were refused"),
-            Err(error) => return Err(format!("node {id} can't be removed: {error}")),
+            Err(error) => bail!("node {id} can't be removed: {error}"),
         }
     }
     await_all(cluster, 0).await
 }
 
 /// The only copy of a group is on a volume that isn't mounted. Its node starts empty and serves, but the cluster doesn't give up the volume.
-pub(super) async fn missing_volume(cluster: &mut Cluster, tenants: &mut Tenants) -> Result<(), String> {
+pub(super) async fn missing_volume(cluster: &mut Cluster, tenants: &mut Tenants) -> Result<()> {
     let [name, ..] = NAMES;
     let at = keep_one_copy(cluster, tenants, name).await?;
     cluster.wipe(at);
     cluster.restart(at);
     wait(cluster, at, Signal::Ready, 0).await?;
-    let report = admin(cluster).redundancy().await.map_err(|error| error.to_string())?;
-    if report.at_risk.iter().any(|it| it.is_quorum_lost) {
-        return Err(format!("the last copy of a group was given up: {report:?}"));
-    }
+    let report = cluster.admin().redundancy().await?;
+    let is_given_up = report.at_risk.iter().any(|it| it.is_quorum_lost);
+    ensure!(!is_given_up, "the last copy of a group was given up: {report:?}");
     tenants.delete(name).await?;
     tenants.create(name).await
 }
@@ -123,38 +123,37 @@ pub(super) async fn keep_one_copy(
     cluster: &mut Cluster,
     tenants: &mut Tenants,
     name: &'static str,
-) -> Result<usize, String> {
+) -> Result<usize> {
     tenants.make_redundant().await?;
     tenants.delete(name).await?;
     tenants.create_with(name, 1).await?;
     settle(cluster, tenants).await?;
-    let (ids, group) =
-        (cluster.recover().await?, cluster.groups().get(name).await.map_err(|it| it.to_string())?);
+    let (ids, group) = (cluster.recover().await?, cluster.groups().get(name).await?);
     let at = ids.iter().position(|id| group.replicas.iter().all(|it| it.node == Some(*id)));
-    at.ok_or_else(|| format!("a group isn't on one of the nodes {ids:?}: {group:?}"))
+    at.with_context(|| format!("a group isn't on one of the nodes {ids:?}: {group:?}"))
 }
 
 /// Grows the cluster, and returns the hosts and ids of two nodes that a group needs, but the default group doesn't.
 pub(super) async fn choose_majority(
     cluster: &mut Cluster,
     tenants: &mut Tenants,
-) -> Result<Vec<(usize, u64)>, String> {
+) -> Result<Vec<(usize, u64)>> {
     cluster.size = MAX_HOSTS;
     tenants.make_redundant().await?;
     settle(cluster, tenants).await?;
     let ids = cluster.recover().await?;
-    let members = admin(cluster).overview().await.map_err(|error| error.to_string())?.members;
+    let members = cluster.admin().overview().await?.members;
     let voters = |nodes: &[u64]| members.iter().filter(|it| it.votes && nodes.contains(&it.id)).count();
-    let groups = cluster.groups().list().await.map_err(|error| error.to_string())?;
+    let groups = cluster.groups().list().await?;
     let nodes = groups.iter().map(|it| Vec::from_iter(it.replicas.iter().filter_map(|it| it.node)));
     let pairs = nodes.flat_map(|it| Vec::from_iter(it.windows(2).map(<[u64]>::to_vec)));
     let pair = pairs.filter(|pair| voters(pair) < 2).min_by_key(|pair| voters(pair));
-    let pair = pair.ok_or_else(|| format!("only voters have replicas: {groups:?}"))?;
+    let pair = pair.with_context(|| format!("only voters have replicas: {groups:?}"))?;
     Ok((0..).zip(ids).filter(|(_, id)| pair.contains(id)).collect())
 }
 
 /// Waits until each node was ready, while up to so many faults strike for each. Without faults, it ends earlier ones at once.
-pub(super) async fn await_all(cluster: &mut Cluster, faults: usize) -> Result<(), String> {
+pub(super) async fn await_all(cluster: &mut Cluster, faults: usize) -> Result<()> {
     for at in 0..cluster.size {
         wait(cluster, at, Signal::Ready, faults).await?;
     }
@@ -162,7 +161,7 @@ pub(super) async fn await_all(cluster: &mut Cluster, faults: usize) -> Result<()
 }
 
 /// An autopilot may be removing a node just as it returns from a long fault. That node is ready once more, and then the operator must replace it.
-pub(super) async fn await_autopilot(cluster: &mut Cluster) -> Result<(), String> {
+pub(super) async fn await_autopilot(cluster: &mut Cluster) -> Result<()> {
     if !cluster.has_autopilot() {
         return Ok(());
     }
@@ -170,16 +169,12 @@ pub(super) async fn await_autopilot(cluster: &mut Cluster) -> Result<(), String>
     await_all(cluster, 0).await
 }
 
-pub(super) fn admin(cluster: &Cluster) -> Admin {
-    cluster.operator.admin().with_timeout(RECOVERY)
-}
-
 /// Repeats a step until it succeeds, while up to so many faults strike. The last fault may outlast this.
 pub(super) async fn repeat<T>(
     cluster: &mut Cluster,
     mut faults: usize,
-    mut step: impl AsyncFnMut(&mut Cluster) -> Result<T, String>,
-) -> Result<T, String> {
+    mut step: impl AsyncFnMut(&mut Cluster) -> Result<T>,
+) -> Result<T> {
     let (mut deadline, mut heals_at) = (Instant::now() + RECOVERY * 2, Instant::now());
     loop {
         // Waiting would hide the cause.
@@ -195,35 +190,37 @@ pub(super) async fn repeat<T>(
         }
         replace_removed(cluster).await;
         match step(cluster).await {
-            Err(why) if Instant::now() <= deadline => tracing::debug!("waiting: {why}"),
+            Err(why) if Instant::now() <= deadline => tracing::debug!("waiting: {why:#}"),
             outcome => return outcome,
         }
         sleep(POLL).await;
     }
 }
 
-async fn wait(cluster: &mut Cluster, at: usize, signal: Signal, faults: usize) -> Result<(), String> {
+async fn wait(cluster: &mut Cluster, at: usize, signal: Signal, faults: usize) -> Result<()> {
     repeat(cluster, faults, async |cluster| {
-        look(cluster, at, signal).await.map_err(|why| format!("host {at} doesn't show {signal:?}: {why}"))
+        look(cluster, at, signal).await.with_context(|| format!("host {at} doesn't show {signal:?}"))
     })
     .await
 }
 
-async fn look(cluster: &mut Cluster, at: usize, signal: Signal) -> Result<(), String> {
-    let process = &cluster.host(at).process;
-    let node = process.node().ok_or_else(|| process.error().unwrap_or("it hasn't started".to_owned()))?;
-    let (id, admin) = (node.identity().id.get(), admin(cluster).with_timeout(ELECTION_TIMEOUT));
+async fn look(cluster: &mut Cluster, at: usize, signal: Signal) -> Result<()> {
+    let node = match &cluster.host(at).process.lock().started {
+        Some(Ok(node)) => node.clone(),
+        Some(Err(error)) => bail!("{error}"),
+        None => bail!("it hasn't started"),
+    };
+    let (id, admin) = (node.identity().id.get(), cluster.admin().with_timeout(ELECTION_TIMEOUT));
     match signal {
-        Signal::Ready => return node.check_ready().await,
-        Signal::CanStop => admin.can_stop(&[id]).await,
+        Signal::Ready => node.check_ready().await.map_err(Error::msg)?,
+        Signal::CanStop => admin.can_stop(&[id]).await?,
         Signal::Drained => {
-            let drained = cluster.groups().with_timeout(ELECTION_TIMEOUT).drain(id).await;
-            drained.map_err(|error| error.to_string())?;
-            admin.can_stop(&[id]).await
+            cluster.groups().with_timeout(ELECTION_TIMEOUT).drain(id).await?;
+            admin.can_stop(&[id]).await?;
         }
-        Signal::Removed => admin.remove(id).await,
+        Signal::Removed => admin.remove(id).await?,
     }
-    .map_err(|error| error.to_string())
+    Ok(())
 }
 
 /// A node that has stopped and is no member any more needs an empty data directory.

@@ -6,8 +6,8 @@ use synod_membership::autopilot::Goal;
 use synod_transport::rng::Rng;
 
 use crate::history::History;
+use crate::hosts::{ELECTION_TIMEOUT, VOTERS};
 use crate::planted::{NodeOptions, Protocol};
-use crate::world::{ELECTION_TIMEOUT, VOTERS};
 
 pub(super) const REPLACE_AFTER: Duration = ELECTION_TIMEOUT.saturating_mul(5);
 /// Of the autopilot.
@@ -43,18 +43,13 @@ impl Settings {
             preferred_hosts: 0,
         };
         tracing::info!(?settings);
-        if settings.has_leases {
-            history.lock().count("runs with leases");
-        }
-        if settings.max_log_bytes.is_some() {
-            history.lock().count("runs with short logs");
-        }
-        if settings.has_autopilot {
-            history.lock().count("runs with an autopilot");
-        }
-        if settings.has_list {
-            history.lock().count("runs that begin with `bootstrap`");
-        }
+        let counters = [
+            (settings.has_leases, "runs with leases"),
+            (settings.max_log_bytes.is_some(), "runs with short logs"),
+            (settings.has_autopilot, "runs with an autopilot"),
+            (settings.has_list, "runs that begin with `bootstrap`"),
+        ];
+        counters.into_iter().filter(|(is_set, _)| *is_set).for_each(|(_, name)| history.lock().count(name));
         settings
     }
 

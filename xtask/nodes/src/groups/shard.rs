@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use synod_service::{App, Queries, Query};
+use synod_service::{App, Queries};
 
 use crate::ledger::{Content, Length};
 
@@ -44,27 +44,15 @@ impl App for Shard {
     }
 }
 
-impl Query<Shard> for Length {
-    const NAME: &str = "length";
-    type Reply = usize;
-
-    fn run(self, shard: &Shard) -> usize {
-        shard.0.len()
-    }
-}
-
-impl Query<Shard> for Content {
-    const NAME: &str = "content";
-    type Reply = Vec<u64>;
-
-    fn run(self, shard: &Shard) -> Vec<u64> {
-        shard.0.clone()
+impl AsRef<[u64]> for Shard {
+    fn as_ref(&self) -> &[u64] {
+        &self.0
     }
 }
 
 /// The longest content that any replica of a group has had. It is an error if they disagree, or if the group didn't begin empty.
-pub(super) fn applied(group: u64) -> Result<Vec<u64>, String> {
-    APPLIED.with_borrow(|all| all.get(&group).cloned().unwrap_or(Ok(Vec::new())))
+pub(super) fn applied(group: u64) -> anyhow::Result<Vec<u64>> {
+    APPLIED.with_borrow(|all| all.get(&group).cloned().unwrap_or(Ok(Vec::new()))).map_err(anyhow::Error::msg)
 }
 
 /// Lets a group continue from an earlier content.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
+use anyhow::{Context as _, Result, bail, ensure};
 use futures_util::future::try_join_all;
 use synod_service::{CallError, Client};
 use synod_transport::rng::Rng;
@@ -10,14 +11,14 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{Cluster, Entrances, seeds};
+use super::cluster::{Cluster, seeds};
 use super::shard::{KIND, Shard, applied, rewind};
 use super::users::{Group, User};
 use crate::history::History;
+use crate::hosts::{ELECTION_TIMEOUT, Process, RECOVERY};
 use crate::ledger::Content;
 use crate::planted::groups::{GroupError, GroupInfo, GroupSpec, Groups};
 use crate::planted::{Protocol, Remote};
-use crate::world::{ELECTION_TIMEOUT, RECOVERY};
 
 pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
 /// How many calls a user makes to a deleted group.
@@ -32,7 +33,8 @@ pub(super) struct Tenants {
     history: History,
     operator: Groups,
     remote: Groups,
-    entrances: Entrances,
+    /// For the users that run inside a node and crash with it.
+    processes: Vec<Process>,
     users: JoinSet<()>,
 }
 
@@ -46,28 +48,22 @@ pub(super) struct Tenant {
 }
 
 impl Tenant {
-    pub(super) async fn serves(&self) -> Result<(), String> {
+    pub(super) async fn serves(&self) -> Result<()> {
         let id = self.group.id;
         // A node takes a moment to notice that its disk has room again.
         let deadline = Instant::now() + ELECTION_TIMEOUT * 3;
         while let Err(error) = self.group.write(&self.client).await {
-            if !matches!(error, CallError::DiskFull(_)) || Instant::now() > deadline {
-                return Err(format!("group {id} takes no write: {error}"));
-            }
+            let may_recover = matches!(error, CallError::DiskFull(_)) && Instant::now() <= deadline;
+            ensure!(may_recover, "group {id} takes no write: {error}");
             sleep(ELECTION_TIMEOUT / 2).await;
         }
-        self.group
-            .read(&self.client)
-            .await
-            .map(drop)
-            .map_err(|error| format!("group {id} can't be read: {error}"))
+        self.group.read(&self.client).await.map(drop).with_context(|| format!("group {id} can't be read"))
     }
 
     /// The group must have a content that it had before, with at least `floor` writes. Its history continues from there.
-    async fn continue_in(&mut self, groups: &Groups, floor: usize) -> Result<(), String> {
-        self.client = self.group.open(groups).await.ok_or("it can't be opened")?.with_timeout(RECOVERY);
-        let content =
-            self.client.ask(&Content).await.map_err(|error| format!("it can't be read: {error}"))?;
+    async fn continue_in(&mut self, groups: &Groups, floor: usize) -> Result<()> {
+        self.client = self.group.open(groups).await.context("it can't be opened")?.with_timeout(RECOVERY);
+        let content = self.client.ask(&Content).await.context("it can't be read")?;
         check_saved(&content, self.group.id, floor)?;
         let mut events = self.group.history.lock();
         events.check(&applied(self.group.id)?)?;
@@ -77,20 +73,17 @@ impl Tenant {
         Ok(())
     }
 
-    async fn audit(&self) -> Result<(), String> {
+    async fn audit(&self) -> Result<()> {
         if self.is_left_behind {
             return self.group.history.lock().check(&applied(self.group.id)?);
         }
         let content = match (self.group.is_deleted.load(Relaxed), self.client.ask(&Content).await) {
             (false, Ok(content)) => content,
             (true, Err(CallError::Refused(_))) => applied(self.group.id)?,
-            (is_deleted, other) => {
-                return Err(format!("deleted: {is_deleted}, but a read returns {other:?}"));
-            }
+            (is_deleted, other) => bail!("deleted: {is_deleted}, but a read returns {other:?}"),
         };
-        if !applied(self.group.id)?.starts_with(&content) {
-            return Err(format!("it has {content:?}, which no replica has applied"));
-        }
+        let is_applied = applied(self.group.id)?.starts_with(&content);
+        ensure!(is_applied, "it has {content:?}, which no replica has applied");
         self.group.history.lock().check(&content)
     }
 }
@@ -103,8 +96,8 @@ impl Tenants {
             rng: cluster.rng.fork(1),
             history: cluster.history.clone(),
             operator: cluster.groups(),
-            remote: Remote::connect_on(cluster.clients.clone(), seeds()).groups(),
-            entrances: cluster.entrances.clone(),
+            remote: Remote::connect_on(cluster.setup.clients.clone(), seeds()).groups(),
+            processes: cluster.processes(),
             users: JoinSet::new(),
         }
     }
@@ -114,7 +107,7 @@ impl Tenants {
     }
 
     /// Some groups have fewer than three replicas.
-    pub(super) async fn create(&mut self, name: &'static str) -> Result<(), String> {
+    pub(super) async fn create(&mut self, name: &'static str) -> Result<()> {
         let replicas = match self.rng.below(12) {
             0 => 1,
             1 => 2,
@@ -123,13 +116,13 @@ impl Tenants {
         self.create_with(name, replicas).await
     }
 
-    pub(super) async fn delete(&mut self, name: &str) -> Result<(), String> {
+    pub(super) async fn delete(&mut self, name: &str) -> Result<()> {
         let Some(id) = self.give_up(name) else { return Ok(()) };
         tracing::info!("deleting group {id}");
         self.history.lock().count("groups that were deleted");
         match self.operator.delete(name).await {
             Ok(true) => Ok(()),
-            other => Err(format!("deleting group {id} returned {other:?}")),
+            other => bail!("deleting group {id} returned {other:?}"),
         }
     }
 
@@ -147,28 +140,27 @@ impl Tenants {
         restored: &GroupInfo,
         old: u64,
         floor: usize,
-    ) -> Result<(), String> {
-        let failed = |why: String| format!("the restored group {}: {why}", restored.id);
-        let client = self.operator.open::<Shard>(name).await.map_err(|error| failed(error.to_string()))?;
-        let content = client.with_timeout(RECOVERY).ask(&Content).await;
-        let content = content.map_err(|error| failed(error.to_string()))?;
-        check_saved(&content, old, floor).map_err(failed)?;
+    ) -> Result<()> {
+        let failed = || format!("the restored group {}", restored.id);
+        let client = self.operator.open::<Shard>(name).await.with_context(failed)?;
+        let content = client.with_timeout(RECOVERY).ask(&Content).await.with_context(failed)?;
+        check_saved(&content, old, floor).with_context(failed)?;
         let history = History::beginning_with(&content);
         rewind(restored.id, content);
         self.admit(name, restored, history).await
     }
 
     /// A late duplicate of a request creates a group with a new id, if its name is free again.
-    pub(super) async fn delete_strays(&self, groups: &[GroupInfo]) -> Result<(), String> {
+    pub(super) async fn delete_strays(&self, groups: &[GroupInfo]) -> Result<()> {
         for stray in groups.iter().filter(|group| self.all.iter().all(|it| it.group.id != group.id)) {
             self.history.lock().count("groups that a late request has created");
-            self.operator.delete(&stray.name).await.map_err(|error| format!("{stray:?} stays: {error}"))?;
+            self.operator.delete(&stray.name).await.with_context(|| format!("{stray:?} stays"))?;
         }
         Ok(())
     }
 
     /// Replaces the groups that wouldn't survive the loss of a disk.
-    pub(super) async fn make_redundant(&mut self) -> Result<(), String> {
+    pub(super) async fn make_redundant(&mut self) -> Result<()> {
         let names: Vec<_> = self.live().filter(|it| it.replicas < 3).map(|it| it.group.name).collect();
         for name in names {
             self.delete(name).await?;
@@ -178,15 +170,15 @@ impl Tenants {
     }
 
     /// The groups with at least this many replicas take a write and a read.
-    pub(super) async fn serve(&self, replicas: u8) -> Result<(), String> {
+    pub(super) async fn serve(&self, replicas: u8) -> Result<()> {
         try_join_all(self.live().filter(|it| it.replicas >= replicas).map(Tenant::serves)).await.map(drop)
     }
 
     /// What the clients and the replicas have seen so far.
-    pub(super) fn verdict(&self) -> Result<(), String> {
+    pub(super) fn verdict(&self) -> Result<()> {
         self.all.iter().try_for_each(|Tenant { group, .. }| {
             let verdict = applied(group.id).and(group.history.lock().verdict());
-            verdict.map_err(|why| format!("group {}: {why}", group.id))
+            verdict.with_context(|| format!("group {}", group.id))
         })
     }
 
@@ -195,22 +187,18 @@ impl Tenants {
         self.live().map(|it| (it.group.id, it.group.history.lock().length)).collect()
     }
 
-    pub(super) async fn stop_users(&mut self) -> Result<(), String> {
+    pub(super) async fn stop_users(&mut self) -> Result<()> {
         self.users.abort_all();
         while let Some(ended) = self.users.join_next().await {
-            ended.or_else(|error| if error.is_cancelled() { Ok(()) } else { Err(error.to_string()) })?;
+            ended.or_else(|error| if error.is_cancelled() { Ok(()) } else { Err(error) })?;
         }
         Ok(())
     }
 
     /// Starts the users again in a new cluster, which must have at least the writes in `saved`. The other groups are left behind.
-    pub(super) async fn reconnect(
-        &mut self,
-        cluster: &Cluster,
-        saved: &BTreeMap<u64, usize>,
-    ) -> Result<(), String> {
+    pub(super) async fn reconnect(&mut self, cluster: &Cluster, saved: &BTreeMap<u64, usize>) -> Result<()> {
         self.operator = cluster.groups();
-        self.remote = Remote::connect_on(cluster.clients.clone(), seeds()).groups();
+        self.remote = Remote::connect_on(cluster.setup.clients.clone(), seeds()).groups();
         let mut continued = Vec::new();
         for tenant in &mut self.all {
             let id = tenant.group.id;
@@ -219,7 +207,7 @@ impl Tenants {
                 continue;
             };
             let outcome = tenant.continue_in(&self.operator, *floor).await;
-            outcome.map_err(|why| format!("group {id} in the new cluster: {why}"))?;
+            outcome.with_context(|| format!("group {id} in the new cluster"))?;
             continued.push(tenant.group.clone());
         }
         continued.iter().for_each(|group| self.start_users(group));
@@ -227,36 +215,32 @@ impl Tenants {
     }
 
     /// Compares the history of each group with its final content, and adds its counters to `total`.
-    pub(super) async fn audit(&mut self, total: &History) -> Result<(), String> {
+    pub(super) async fn audit(&mut self, total: &History) -> Result<()> {
         self.stop_users().await?;
         for tenant in &self.all {
-            tenant.audit().await.map_err(|why| format!("group {}: {why}", tenant.group.id))?;
+            tenant.audit().await.with_context(|| format!("group {}", tenant.group.id))?;
             total.lock().absorb(tenant.group.history.lock().report());
         }
         Ok(())
     }
 
-    pub(super) async fn create_with(&mut self, name: &'static str, replicas: u8) -> Result<(), String> {
+    pub(super) async fn create_with(&mut self, name: &'static str, replicas: u8) -> Result<()> {
         let protocol = if self.rng.below(2) == 0 { Protocol::Raft } else { Protocol::Paxos };
         let created = self.request(name, GroupSpec::new(KIND).protocol(protocol).replicas(replicas)).await?;
         tracing::info!(name, created.id, replicas, %protocol, "created a group");
-        self.admit(name, &created, History::new()).await
+        self.admit(name, &created, History::default()).await
     }
 
-    async fn admit(&mut self, name: &'static str, info: &GroupInfo, history: History) -> Result<(), String> {
+    async fn admit(&mut self, name: &'static str, info: &GroupInfo, history: History) -> Result<()> {
         let (id, replicas) = (info.id, info.wanted_replicas);
-        if self.all.iter().any(|it| it.group.id >= id) {
-            return Err(format!("a new group has the id {id}, which isn't above all earlier ones"));
-        }
+        let is_highest = self.all.iter().all(|it| it.group.id < id);
+        ensure!(is_highest, "a new group has the id {id}, which isn't above all earlier ones");
         let group = Group { id, name, history, is_deleted: Default::default() };
-        let client = group.open(&self.operator).await.ok_or(format!("group {id} can't be opened"))?;
+        let client =
+            group.open(&self.operator).await.with_context(|| format!("group {id} can't be opened"))?;
         self.start_users(&group);
-        self.all.push(Tenant {
-            group,
-            replicas,
-            client: client.with_timeout(RECOVERY),
-            is_left_behind: false,
-        });
+        let client = client.with_timeout(RECOVERY);
+        self.all.push(Tenant { group, replicas, client, is_left_behind: false });
         Ok(())
     }
 
@@ -268,10 +252,10 @@ impl Tenants {
             late_calls: LATE_CALLS,
         });
         self.users.spawn(remote.call_remotely(self.remote.clone()));
-        self.users.spawn(local.call_locally(self.entrances.clone()));
+        self.users.spawn(local.call_locally(self.processes.clone()));
     }
 
-    async fn request(&self, name: &str, spec: GroupSpec) -> Result<GroupInfo, String> {
+    async fn request(&self, name: &str, spec: GroupSpec) -> Result<GroupInfo> {
         let deadline = Instant::now() + RECOVERY;
         loop {
             match self.operator.create(name, spec.clone()).await {
@@ -281,20 +265,18 @@ impl Tenants {
                     sleep(RECOVERY / 100).await;
                 }
                 Err(GroupError::Exists(_)) if Instant::now() < deadline => {
-                    self.delete_strays(&self.operator.list().await.map_err(|error| error.to_string())?)
-                        .await?;
+                    self.delete_strays(&self.operator.list().await?).await?;
                 }
-                Err(error) => return Err(format!("the group {name:?} can't be created: {error}")),
+                Err(error) => bail!("the group {name:?} can't be created: {error}"),
             }
         }
     }
 }
 
 /// What a restore or a recovery brings back must be a content that the group has had, with at least `floor` writes.
-fn check_saved(content: &[u64], group: u64, floor: usize) -> Result<(), String> {
+fn check_saved(content: &[u64], group: u64, floor: usize) -> Result<()> {
     let before = applied(group)?;
-    if content.len() < floor || !before.starts_with(content) {
-        return Err(format!("it has {content:?} instead of at least {floor} writes of {before:?}"));
-    }
+    let is_saved = content.len() >= floor && before.starts_with(content);
+    ensure!(is_saved, "it has {content:?} instead of at least {floor} writes of {before:?}");
     Ok(())
 }

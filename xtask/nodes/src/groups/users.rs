@@ -9,9 +9,9 @@ use synod_transport::rng::Rng;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::cluster::{Entrances, MAX_HOSTS};
 use super::shard::Shard;
 use crate::history::History;
+use crate::hosts::Process;
 use crate::ledger::Length;
 use crate::planted::groups::Groups;
 
@@ -67,10 +67,11 @@ impl User {
     }
 
     /// Uses one node for some time, and crashes with it.
-    pub(super) async fn call_locally(mut self, entrances: Entrances) {
+    pub(super) async fn call_locally(mut self, processes: Vec<Process>) {
         while self.next().await {
-            let at = usize::try_from(self.rng.below(MAX_HOSTS as u64)).unwrap_or(0);
-            let Some((groups, life)) = entrances.get(at) else { continue };
+            let at = usize::try_from(self.rng.below(processes.len() as u64)).unwrap_or(0);
+            let enter = |process: &Process| Some((process.node()?.groups(), process.lock().life.clone()?));
+            let Some((groups, life)) = processes.get(at).and_then(enter) else { continue };
             let work = async {
                 let Some(client) = self.group.open(&groups).await else { return };
                 while self.rng.below(12) > 0 && self.next().await {
@@ -113,12 +114,7 @@ impl User {
         let Ok((mut length, mut watch)) = client.ask_and_watch(&Length).await else { return };
         while let Ok(change) = watch.next().await {
             length += 1;
-            let mut events = self.group.history.lock();
-            events.count("changes that were watched");
-            events.expect(change.reply == length, || {
-                format!("a watcher got change {} instead of {length}", change.reply)
-            });
-            events.watched.push((length, change.command.1));
+            self.group.history.lock().watch(length, change.reply, change.command.1);
         }
     }
 }

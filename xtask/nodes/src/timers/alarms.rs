@@ -102,8 +102,8 @@ impl State for Alarms {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes)?;
         self.rows = postcard::from_bytes(&bytes).map_err(io::Error::other)?;
-        self.operate().inspect_err(|_| Oracle::with(|it| it.count("failed restores")))?;
-        Oracle::with(|it| it.count("restored snapshots"));
+        self.operate().inspect_err(|_| Oracle::with(|it| it.events.count("failed restores")))?;
+        Oracle::with(|it| it.events.count("restored snapshots"));
         Ok(())
     }
 

@@ -7,12 +7,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use anyhow::{Result, anyhow, bail, ensure};
 use serde::{Deserialize, Serialize};
 use synod_service::TimerId;
 use synod_transport::rng::Rng;
 use tokio::time::Instant;
 
 use crate::Report;
+use crate::history::Events;
 
 /// The default group, and one other.
 pub(super) const GROUPS: usize = 2;
@@ -52,8 +54,8 @@ pub(super) struct Oracle {
     histories: BTreeMap<usize, Vec<Row>>,
     /// By group and number: before when an alarm must not ring.
     deadlines: BTreeMap<(usize, u64), Instant>,
-    counters: BTreeMap<&'static str, u64>,
-    violation: Option<String>,
+    /// The counters, and the first violation.
+    pub(super) events: Events,
 }
 
 struct Database {
@@ -82,8 +84,7 @@ impl Oracle {
             foreign: Vec::new(),
             histories: BTreeMap::new(),
             deadlines: BTreeMap::new(),
-            counters: BTreeMap::new(),
-            violation: None,
+            events: Events::default(),
         }
     }
 
@@ -100,19 +101,11 @@ impl Oracle {
         self.starting - 1
     }
 
-    pub(super) fn count(&mut self, name: &'static str) {
-        *self.counters.entry(name).or_default() += 1;
-    }
-
-    pub(super) fn violate(&mut self, why: String) {
-        self.violation.get_or_insert(why);
-    }
-
     /// Whether the next operation of a node's database fails.
     pub(super) fn fails(&mut self, node: usize) -> bool {
         let fails = self.failing.contains(&node) && self.rng.below(3) > 0;
         if fails {
-            self.count("failed operations of a database");
+            self.events.count("failed operations of a database");
         }
         fails
     }
@@ -159,13 +152,11 @@ impl Oracle {
     }
 
     pub(super) fn acknowledge(&mut self, group: usize, command: Command, position: usize) {
-        self.count("acknowledged commands");
+        self.events.count("acknowledged commands");
         let row = self.histories.get(&group).and_then(|history| history.get(position));
-        if row.is_none_or(|row| row.command != command) {
-            self.violate(format!(
-                "{command:?} was acknowledged at {position}, where group {group} has {row:?}"
-            ));
-        }
+        self.events.expect(row.is_some_and(|row| row.command == command), || {
+            format!("{command:?} was acknowledged at {position}, where group {group} has {row:?}")
+        });
     }
 
     /// A replica has these rows.
@@ -177,47 +168,40 @@ impl Oracle {
                 history.push(*new);
                 self.check(group, earlier, new)
             }
-            _ => Err("a replica has another state".to_owned()),
+            _ => Err(anyhow!("a replica has another state")),
         };
         if let Err(why) = checked {
-            self.violate(format!("{why}, in group {group} at {:?}", rows.last()));
+            self.events.violate(format!("{why}, in group {group} at {:?}", rows.last()));
         }
     }
 
-    fn check(&mut self, group: usize, earlier: &[Row], new: &Row) -> Result<(), String> {
-        if earlier.last().is_some_and(|last| last.time > new.time || last.index >= new.index) {
-            return Err("the time or the index goes back".to_owned());
-        }
+    fn check(&mut self, group: usize, earlier: &[Row], new: &Row) -> Result<()> {
+        let is_later = earlier.last().is_none_or(|last| last.time <= new.time && last.index < new.index);
+        ensure!(is_later, "the time or the index goes back");
         let Command::Ring(number) = new.command else { return Ok(()) };
-        self.count("fired timers");
-        if !is_pending(earlier, number) {
-            return Err("a timer fires that has fired already, or was cancelled".to_owned());
-        }
+        self.events.count("fired timers");
+        ensure!(is_pending(earlier, number), "a timer fires that has fired already, or was cancelled");
         match self.deadlines.get(&(group, number)).map(|it| it.saturating_duration_since(Instant::now())) {
             Some(Duration::ZERO) => Ok(()),
-            early => Err(format!("a timer fires {early:?} early")),
+            early => bail!("a timer fires {early:?} early"),
         }
     }
 
     /// Fails unless a linearizable read has returned everything, and no timer is left.
-    pub(super) fn audit(&mut self, group: usize, rows: &[Row]) -> Result<(), String> {
+    pub(super) fn audit(&mut self, group: usize, rows: &[Row]) -> Result<()> {
         self.observe(group, rows);
-        if self.histories.get(&group).is_some_and(|history| history != rows) {
-            return Err(format!("group {group} has lost commands"));
-        }
+        ensure!(self.histories.get(&group).is_none_or(|it| it == rows), "group {group} has lost commands");
         let is_left = |row: &&Row| matches!(row.command, Command::Set(number, _) if is_pending(rows, number));
-        rows.iter()
-            .find(is_left)
-            .map_or(Ok(()), |row| Err(format!("a timer of group {group} never fires: {row:?}")))
+        rows.iter().find(is_left).map_or(Ok(()), |row| bail!("a timer of group {group} never fires: {row:?}"))
     }
 
     /// Ends the run.
-    pub(super) fn verdict(&mut self, ended: Result<(), String>) -> Result<Report, String> {
+    pub(super) fn verdict(&mut self, ended: Result<()>) -> Result<Report> {
         let ended_run = std::mem::replace(self, Self::new(0, false));
-        ended_run.violation.map_or(ended, Err)?;
+        ended_run.events.verdict().and(ended)?;
         let mut digest = DefaultHasher::new();
         ended_run.histories.hash(&mut digest);
-        Ok(Report { counters: ended_run.counters, digest: digest.finish() })
+        Ok(Report { digest: digest.finish(), ..ended_run.events.report() })
     }
 }
 
