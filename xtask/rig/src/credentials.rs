@@ -10,9 +10,7 @@ use synod::{Authority, Role};
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// An old and a new CA.
-pub(crate) struct Credentials(Source);
-
-enum Source {
+pub(crate) enum Credentials {
     Pem { old: Box<Authority>, new: Box<Authority> },
     Secret { old: String, new: String },
 }
@@ -33,12 +31,12 @@ pub(crate) enum Phase {
 impl Credentials {
     /// Hosts get PEM files.
     pub(crate) fn pem() -> Result<Self> {
-        Ok(Self(Source::Pem { old: Authority::generate()?.into(), new: Authority::generate()?.into() }))
+        Ok(Self::Pem { old: Authority::generate()?.into(), new: Authority::generate()?.into() })
     }
 
     /// Hosts share a secret.
     pub(crate) fn secret() -> Result<Self> {
-        Ok(Self(Source::Secret { old: Authority::new_secret()?, new: Authority::new_secret()? }))
+        Ok(Self::Secret { old: Authority::new_secret()?, new: Authority::new_secret()? })
     }
 
     /// The same CAs, for a client that has a certificate instead of the secrets. It may use the directory for a moment.
@@ -53,30 +51,30 @@ impl Credentials {
             fs::remove_file(&file)?;
             anyhow::Ok(Box::new(authority))
         };
-        let [old, new] = match &self.0 {
-            Source::Secret { old, new } => [old, new].map(|secret| load(secret.clone(), true)),
-            Source::Pem { old, new } => {
+        let [old, new] = match self {
+            Self::Secret { old, new } => [old, new].map(|secret| load(secret.clone(), true)),
+            Self::Pem { old, new } => {
                 [old, new].map(|it| load([it.certificate_pem(), it.key_pem()].concat(), false))
             }
         };
-        Ok(Self(Source::Pem { old: old?, new: new? }))
+        Ok(Self::Pem { old: old?, new: new? })
     }
 
     /// The table `[tls]`.
     pub(crate) fn settings(&self) -> &'static str {
-        match &self.0 {
-            Source::Pem { .. } => "[tls]\ncert = 'cert.pem'\nkey = 'key.pem'\nca = 'ca.pem'\n",
-            Source::Secret { .. } => "[tls]\nsecret_file = 'cluster.secret'\n",
+        match self {
+            Self::Pem { .. } => "[tls]\ncert = 'cert.pem'\nkey = 'key.pem'\nca = 'ca.pem'\n",
+            Self::Secret { .. } => "[tls]\nsecret_file = 'cluster.secret'\n",
         }
     }
 
     /// Overwrites the files in place, one after the other, as `cp` would.
     pub(crate) fn write(&self, directory: &Path, name: &str, role: Role, phase: Phase) -> Result<()> {
-        match &self.0 {
-            Source::Secret { old, new } => {
+        match self {
+            Self::Secret { old, new } => {
                 fs::write(directory.join("cluster.secret"), phase.trusted(old, new))?;
             }
-            Source::Pem { old, new } => {
+            Self::Pem { old, new } => {
                 let (signer, now) = (if phase < Phase::UseNew { old } else { new }, SystemTime::now());
                 let issued = signer.issue(name, role, &[], now - HOUR..now + HOUR)?;
                 fs::write(

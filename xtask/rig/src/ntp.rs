@@ -49,22 +49,19 @@ pub fn main() -> std::process::ExitCode {
 
 fn run(args: &Args) -> Result<Verdict> {
     Chronyd::version()?;
-    let checks: [(&str, Check); 4] = [
-        ("the example agrees with chronyd", agrees),
-        ("an offset of 4 ms is slewed", |plant| slews(plant, 4 * MILLISECOND)),
-        ("an offset of 300 ms is stepped", |plant| steps(plant, 300 * MILLISECOND)),
-        ("an offset of -300 ms is stepped, and the monotonic reading waits", |plant| {
+    // Each with the planted fault that affects it.
+    let checks: [(&str, Plant, Check); 4] = [
+        ("the example agrees with chronyd", Plant::AheadServer, agrees),
+        ("an offset of 4 ms is slewed", Plant::RightServer, |plant| slews(plant, 4 * MILLISECOND)),
+        ("an offset of 300 ms is stepped", Plant::RightServer, |plant| steps(plant, 300 * MILLISECOND)),
+        ("an offset of -300 ms is stepped, and the monotonic reading waits", Plant::RightServer, |plant| {
             steps(plant, -300 * MILLISECOND)
         }),
     ];
     let mut verdict = Verdict::Holds;
-    // Only run the checks that the fault affects.
-    let chosen = match args.plant {
-        None => 0..4,
-        Some(Plant::AheadServer) => 0..1,
-        Some(Plant::RightServer) => 1..4,
-    };
-    for (name, check) in checks.into_iter().skip(chosen.start).take(chosen.len()) {
+    for (name, _, check) in
+        checks.into_iter().filter(|(_, fault, _)| args.plant.is_none_or(|it| it == *fault))
+    {
         match check(args.plant)? {
             None => println!("passed: {name}"),
             Some(why) => {
@@ -79,17 +76,14 @@ fn run(args: &Args) -> Result<Verdict> {
 /// The example and chronyd read the same clock, so the measured offset must be zero within the stated error.
 fn agrees(plant: Option<Plant>) -> Result<Option<String>> {
     let server = Chronyd::start()?;
-    let _shift = match plant {
-        Some(Plant::AheadServer) => Some(server.shift(60 * MILLISECOND)?),
-        _ => None,
-    };
-    if plant == Some(Plant::AheadServer) {
-        served(&mut Follower::new(server.address())?, 60 * MILLISECOND)?;
+    let shift = (plant == Some(Plant::AheadServer)).then(|| server.shift(60 * MILLISECOND)).transpose()?;
+    if shift.is_some() {
+        served(&mut Follower::new(server.address)?, 60 * MILLISECOND)?;
     }
     let mut example = xtask::cargo_for_checks("run");
     example.current_dir(xtask::workspace_root()?);
     example.args(["--quiet", "--package", "synod-clock", "--example", "ntp_client", "--"]);
-    example.args(["--answers", "8", "--burst-ms", "100", &server.address().to_string()]);
+    example.args(["--answers", "8", "--burst-ms", "100", &server.address.to_string()]);
     let text = synod_kit::output(&mut example)?;
     let last = text.lines().last().unwrap_or_default();
     let numbers: Vec<i64> = last.split(' ').filter_map(|word| word.parse().ok()).collect();
@@ -110,17 +104,15 @@ fn served(follower: &mut Follower, ahead_ns: i64) -> Result<()> {
         seen.sample
             .is_some_and(|it| it.offset_ns.abs_diff(ahead_ns) <= (ahead_ns / 3).unsigned_abs().max(1_000_000))
     };
-    follower
-        .until(STARTING, near)?
-        .map(drop)
-        .or(follower.broken.as_ref().map(|_| ()))
-        .context("chronyd does not change its time")
+    let is_served = follower.until(STARTING, near)?.is_some();
+    anyhow::ensure!(is_served || follower.broken.is_some(), "chronyd does not change its time");
+    Ok(())
 }
 
 /// Starts a client and a server, whose time then moves ahead. The server runs until the second result is dropped.
 fn follow_shift(plant: Option<Plant>, ahead_ns: i64) -> Result<(Follower, impl Sized)> {
     let server = Chronyd::start()?;
-    let mut follower = Follower::new(server.address())?;
+    let mut follower = Follower::new(server.address)?;
     follower.until(STARTING, |seen| seen.outcome.is_some())?.context("chronyd does not answer")?;
     let ahead_ns = if plant == Some(Plant::RightServer) { 0 } else { ahead_ns };
     let reference = server.shift(ahead_ns)?;

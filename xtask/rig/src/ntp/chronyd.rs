@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::unix::net::UnixDatagram;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::{Duration, SystemTime};
@@ -14,13 +14,14 @@ use synod_kit::Process;
 const PLACES: [&str; 3] = ["/usr/sbin/chronyd", "/usr/local/sbin/chronyd", "/sbin/chronyd"];
 const MISSING: &str = "chronyd is not installed, and without it nothing is checked here: \
                        install the package chrony (Debian: apt-get install chrony)";
+const SOCKET: &str = "reference.sock";
 /// The interval of the reference clock.
 const SAMPLE_EVERY: Duration = Duration::from_millis(20);
 
 /// A running server. It stops when this is dropped.
 pub(super) struct Chronyd {
     _process: Process,
-    address: SocketAddr,
+    pub(super) address: SocketAddr,
     folder: tempfile::TempDir,
 }
 
@@ -42,7 +43,7 @@ impl Chronyd {
              local stratum 10\nmaxslewrate 100000\ncorrtimeratio 1\n\
              refclock SOCK {} poll 0 dpoll -4 filter 4 refid TEST trust\n",
             at("pid"),
-            socket(folder.path()).display(),
+            at(SOCKET),
         );
         std::fs::write(at("chrony.conf"), configuration)?;
         let mut command = Command::new(program()?);
@@ -55,13 +56,9 @@ impl Chronyd {
         Ok(Self { _process: process, address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)), folder })
     }
 
-    pub(super) const fn address(&self) -> SocketAddr {
-        self.address
-    }
-
     /// Runs a reference clock that is `ahead_ns` ahead of the system clock, until the result is dropped. The server then serves that time.
     pub(super) fn shift(&self, ahead_ns: i64) -> Result<Sender<()>> {
-        let (path, reference) = (socket(self.folder.path()), UnixDatagram::unbound()?);
+        let (path, reference) = (self.folder.path().join(SOCKET), UnixDatagram::unbound()?);
         let (guard, dropped) = channel();
         std::thread::spawn(move || {
             let mut pause = Duration::ZERO;
@@ -73,10 +70,6 @@ impl Chronyd {
         });
         Ok(guard)
     }
-}
-
-fn socket(folder: &Path) -> PathBuf {
-    folder.join("reference.sock")
 }
 
 fn program() -> Result<PathBuf> {
