@@ -17,16 +17,15 @@ mod traces;
 mod workload;
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
 use clap::Parser;
 use synod::Protocol;
 use synod_kit::Signal;
-use synod_sim::linear::Operation;
 use tokio::signal::unix::{SignalKind, signal};
 use xtask::Verdict;
 
+use faults::Script;
 use node::Role;
 
 /// Runs real nodes, kills, pauses or replaces some of them, and checks every answer that clients got.
@@ -43,9 +42,9 @@ struct Args {
     /// What happens to the nodes.
     #[arg(long, value_enum, default_value_t = Scenario::Faults)]
     scenario: Scenario,
-    /// How the nodes agree.
-    #[arg(long, value_enum, default_value_t = Engine::Raft)]
-    engine: Engine,
+    /// How the nodes agree: with Raft or Multi-Paxos.
+    #[arg(long, default_value = "raft", value_name = "raft|paxos")]
+    engine: Protocol,
     /// Number of concurrent clients.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=64))]
     clients: u64,
@@ -78,23 +77,6 @@ struct Args {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-enum Engine {
-    /// A replicated log with a leader.
-    Raft,
-    /// The same with Multi-Paxos.
-    Paxos,
-}
-
-impl Engine {
-    const fn protocol(self) -> Protocol {
-        match self {
-            Self::Raft => Protocol::Raft,
-            Self::Paxos => Protocol::Paxos,
-        }
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 enum Scenario {
     /// Leaders are killed and paused, and so are followers.
     Faults,
@@ -114,15 +96,6 @@ enum Plant {
     NoFence,
 }
 
-/// Everything that is checked after a run. Times are nanoseconds since the start.
-struct Run {
-    history: Vec<Operation>,
-    /// Number of requests that certainly had no effect.
-    refused: usize,
-    failures: Vec<faults::Failure>,
-    span: Duration,
-}
-
 /// Runs the task with the arguments of this process.
 pub fn main() -> std::process::ExitCode {
     xtask::finish(run(&Args::parse()))
@@ -130,9 +103,7 @@ pub fn main() -> std::process::ExitCode {
 
 fn run(args: &Args) -> anyhow::Result<Verdict> {
     if let Some(role) = args.role {
-        return tokio::runtime::Runtime::new()?
-            .block_on(play(role, args.engine.protocol(), &args.rest))
-            .map(|()| Verdict::Holds);
+        return play(role, args.engine, &args.rest).map(|()| Verdict::Holds);
     }
     ensure!(
         (args.plant == Some(Plant::NoFence)) <= (args.scenario == Scenario::Locks)
@@ -153,12 +124,12 @@ fn run(args: &Args) -> anyhow::Result<Verdict> {
 }
 
 /// Runs until the process is killed.
+#[tokio::main]
 async fn play(role: Role, engine: Protocol, args: &[String]) -> anyhow::Result<()> {
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
     match (role, args) {
-        (Role::LockNode, [folder, address, seeds @ ..]) => locks::serve(folder, engine, address, seeds).await,
         (Role::LockWorker, [number, file, nodes @ ..]) => locks::work(number, file, nodes).await,
-        (Role::KvNode | Role::GroupNode, [data, address, trace, seeds @ ..]) => {
+        (_, [data, address, trace, seeds @ ..]) => {
             node::serve(engine, role, data, address, trace, seeds).await
         }
         _ => bail!("arguments are missing"),
@@ -176,39 +147,27 @@ async fn show(args: &Args, folder: &Path) -> anyhow::Result<Verdict> {
     let (mut cluster, stage) = workload::build(args, folder, Role::KvNode, trace).await?;
 
     let clients = workload::start(args, &cluster, &[], &stage).await?;
-    let played = match args.scenario {
-        Scenario::Faults => faults::play(&mut cluster, &stage).await?,
-        _ => faults::replace_all(&mut cluster, &stage).await?,
-    };
-    let mut calls = workload::stop(clients).await?;
-    stage.finish();
-    let run_span = stage.at();
-    let ends = audit::read_everything(args, &cluster, &stage, &mut calls).await?;
+    let mut script = Script::new(&mut cluster, &stage);
+    match args.scenario {
+        Scenario::Faults => script.kill_and_pause().await?,
+        _ => script.replace_all().await?,
+    }
+    let Script { failures, acts, .. } = script;
+    let mut run = workload::stop(clients, &stage, failures).await?;
+    let ends = audit::read_everything(args, &cluster, &stage, &mut run.calls).await?;
     cluster.stop().await?;
-    calls::write(trace, stage.unix_nanos(), &calls)?;
-    calls::write_acts(trace, stage.unix_nanos(), &played.acts)?;
+    calls::write(trace, stage.unix_nanos(), &run.calls, &acts)?;
 
-    let refused = calls.iter().filter(|call| call.refused).count();
-    let run = Run { history: calls::history(&calls), refused, failures: played.failures, span: run_span };
-    report::write_history(&folder.join("history.ndjson"), &run)?;
-    let judged = Instant::now();
-    let findings = audit::check_run(&run, &ends);
-    report::print(&run, &findings, &report::failovers(&run), judged.elapsed(), folder);
+    let findings = report::judge(&run, &ends, Vec::new(), &report::failovers(&run), folder)?;
     traces::read_all(trace, cluster.killed())?;
     if !args.keep {
         cluster.remove_data()?;
     }
-    if let Some(nothing) = report::vacuous(&run) {
-        println!("This run proves nothing: {nothing}. To repeat it: {}", page::command(args));
-        return Ok(Verdict::Broken);
+    let verdict = report::verdict(&findings, report::vacuous(&run));
+    match &args.html {
+        Some(html) => page::draw(args, trace, &findings, html)?,
+        None if !findings.is_empty() => page::draw(args, trace, &findings, &xtask::page_path("demo")?)?,
+        None => {}
     }
-    if findings.is_empty() {
-        if let Some(html) = &args.html {
-            page::draw(args, trace, &findings, html)?;
-        }
-        return Ok(Verdict::Holds);
-    }
-    println!("To repeat the run: {}", page::command(args));
-    page::draw(args, trace, &findings, &args.html.clone().map_or_else(|| xtask::page_path("demo"), Ok)?)?;
-    Ok(Verdict::Broken)
+    Ok(verdict)
 }

@@ -21,6 +21,13 @@ pub(crate) fn lost_writes<'a, 'b>(
     ends.into_iter().flat_map(|(key, value)| lost(value, writes(key))).collect()
 }
 
+/// How many operations were acknowledged writes, answered reads, or neither, as the summaries name them.
+pub(crate) fn counts(history: &[Operation]) -> [(&'static str, usize); 3] {
+    let answered = || history.iter().filter(|it| it.complete.is_some());
+    let (all, reads) = (answered().count(), answered().filter(|it| it.kind == Kind::Get).count());
+    [("writes", all - reads), ("reads", reads), ("unknown outcomes", history.len() - all)]
+}
+
 /// Writes each fault and each operation as a line of JSON.
 pub(crate) fn write<'a>(
     path: &Path,

@@ -63,6 +63,11 @@ pub fn name(value: &impl clap::ValueEnum) -> String {
     value.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
 }
 
+/// The command line that has started this task.
+pub fn command_line(task: &str) -> String {
+    std::env::args().skip(1).fold(format!("cargo xtask {task}"), |line, word| line + " " + &word)
+}
+
 /// Runs a part of a check, and prints how long it took.
 pub fn step<T>(what: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let begun = Instant::now();

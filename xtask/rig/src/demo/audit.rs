@@ -5,7 +5,7 @@ use synod_sim::linear::{Answer, Failure, Kind, Operation, check};
 
 use super::cluster::Cluster;
 use super::workload::{Client, Key, key_name, read, read_stale, text};
-use super::{Args, Run, faults};
+use super::{Args, faults};
 use crate::history::lost_writes;
 use crate::load::Call;
 use crate::stage::Stage;
@@ -90,22 +90,20 @@ async fn read_last(
     stage: &Stage,
     calls: &mut Vec<Call>,
 ) -> anyhow::Result<Option<String>> {
-    let invoke = stage.nanos();
-    let value =
-        read(client, key).await.with_context(|| format!("the last read of {key}"))?.as_ref().map(text);
-    let ended = stage.nanos();
-    let (key, result) = (key.to_owned(), Answer::Value(value.clone()));
-    let operation = Operation { client: id, key, kind: Kind::Get, invoke, complete: Some(ended), result };
-    calls.push(Call { operation, ended, refused: false });
+    let mut value = None;
+    let send = async {
+        value = read(client, key).await?.as_ref().map(text);
+        Ok(Some(Answer::Value(value.clone())))
+    };
+    calls.push(Call::record(stage, id, (key, &Kind::Get), send).await.context("the last read")?);
     Ok(value)
 }
 
-/// Checks a run.
-pub(super) fn check_run(run: &Run, ends: &[End]) -> Findings {
-    let lost = lost_writes(&run.history, ends.iter().map(|end| (end.key.as_str(), end.value.as_deref())));
+pub(super) fn check_history(history: &[Operation], ends: &[End]) -> Findings {
+    let lost = lost_writes(history, ends.iter().map(|end| (end.key.as_str(), end.value.as_deref())));
     let lost = lost.into_iter().map(ToString::to_string).collect();
     let differs = |end: &&End| end.nodes.iter().any(|value| *value != end.value);
     let describe = |end: &End| format!("{}: {:?}, by node {:?}", end.key, end.value, end.nodes);
     let differing = ends.iter().filter(differs).map(describe).collect();
-    Findings { offence: check(&run.history).err(), lost, differing, misplaced: Vec::new() }
+    Findings { offence: check(history).err(), lost, differing, misplaced: Vec::new() }
 }

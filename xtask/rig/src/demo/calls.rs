@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Context;
 use synod_sim::linear::{Answer, Kind, Operation};
@@ -14,6 +15,22 @@ use super::faults::Act;
 use super::traces;
 use crate::load::Call;
 
+/// Everything that is checked after a run.
+pub(super) struct Run {
+    pub(super) calls: Vec<Call>,
+    /// Leaders that were killed or paused, and nodes that were replaced.
+    pub(super) failures: Vec<Act>,
+    /// How long the clients ran.
+    pub(super) span: Duration,
+}
+
+impl Run {
+    /// The writes that were acknowledged.
+    pub(super) fn writes(&self) -> impl Iterator<Item = &Operation> {
+        self.calls.iter().map(|it| &it.operation).filter(|it| it.kind != Kind::Get && it.complete.is_some())
+    }
+}
+
 /// The history to check, ordered by the start of each call.
 pub(super) fn history(calls: &[Call]) -> Vec<Operation> {
     let mut history: Vec<Operation> =
@@ -22,28 +39,28 @@ pub(super) fn history(calls: &[Call]) -> Vec<Operation> {
     history
 }
 
-/// Writes the trace of all clients: `Start` with the wall-clock time, then `Invoke` and `Complete` events in order of
-/// time.
-pub(super) fn write(folder: &Path, unix_nanos: u64, calls: &[Call]) -> anyhow::Result<()> {
-    let path = folder.join(traces::CLIENTS);
-    let file = File::create(&path).with_context(|| format!("trace: {}", path.display()))?;
-    write_to(BufWriter::new(file), unix_nanos, calls).with_context(|| format!("trace: {}", path.display()))
+/// Writes the traces of the clients and of what was done to the nodes, by the clock of this program.
+pub(super) fn write(folder: &Path, unix_nanos: u64, calls: &[Call], acts: &[Act]) -> anyhow::Result<()> {
+    let create = |name| File::create(folder.join(name)).map(BufWriter::new);
+    let write_both = || {
+        write_to(create(traces::CLIENTS)?, unix_nanos, calls)?;
+        let mut out = start(create(traces::FAULTS)?, unix_nanos);
+        for Act { at, node, what } in acts {
+            out.record(TraceEvent::new(Instant::from_nanos(*at), NodeId::new(*node as u64 + 1), what));
+        }
+        out.finish().map(drop)
+    };
+    write_both().with_context(|| format!("trace: {}", folder.display()))
 }
 
-/// Writes the trace of everything that was done to the nodes, by the clock of this program.
-pub(super) fn write_acts(folder: &Path, unix_nanos: u64, acts: &[Act]) -> anyhow::Result<()> {
-    let path = folder.join(traces::FAULTS);
-    let file = File::create(&path).with_context(|| format!("trace: {}", path.display()))?;
-    let mut out = Ndjson::new(BufWriter::new(file));
-    let start = named([("unix_nanos", unix_nanos.into())]);
-    out.record(TraceEvent { fields: &start, ..TraceEvent::new(Instant::ZERO, NodeId::ZERO, "Start") });
-    for act in acts {
-        let node = NodeId::new(act.node as u64 + 1);
-        out.record(TraceEvent::new(Instant::from_nanos(act.at), node, act.event));
-    }
-    out.finish().map(drop).with_context(|| format!("trace: {}", path.display()))
+/// Begins a trace with the wall-clock time.
+fn start<W: Write>(out: W, unix_nanos: u64) -> Ndjson<W> {
+    let (mut out, fields) = (Ndjson::new(out), &named([("unix_nanos", unix_nanos.into())]));
+    out.record(TraceEvent { fields, ..TraceEvent::new(Instant::ZERO, NodeId::ZERO, "Start") });
+    out
 }
 
+/// Writes `Invoke` and `Complete` events in order of time.
 fn write_to(out: impl Write, unix_nanos: u64, calls: &[Call]) -> io::Result<()> {
     let mut calls: Vec<&Call> = calls.iter().collect();
     calls.sort_by_key(|call| call.operation.invoke);
@@ -55,20 +72,14 @@ fn write_to(out: impl Write, unix_nanos: u64, calls: &[Call]) -> io::Result<()> 
         })
         .collect();
     events.sort_by_key(|(at, is_end, number, _)| (*at, *is_end, *number));
-    let mut out = Ndjson::new(out);
-    let mut note = |at, event, fields: &Fields| {
-        out.record(TraceEvent { fields, ..TraceEvent::new(Instant::from_nanos(at), NodeId::ZERO, event) });
-    };
-    note(0, "Start", &named([("unix_nanos", unix_nanos.into())]));
+    let mut out = start(out, unix_nanos);
     for (at, is_end, number, call) in events {
+        let (event, more) =
+            if is_end { ("Complete", answer(call)) } else { ("Invoke", request(&call.operation)) };
         let mut fields = named([("client", call.operation.client.into()), ("operation", number.into())]);
-        if is_end {
-            fields.extend(answer(call));
-            note(at, "Complete", &fields);
-        } else {
-            fields.extend(request(&call.operation));
-            note(at, "Invoke", &fields);
-        }
+        fields.extend(more);
+        let event = TraceEvent::new(Instant::from_nanos(at), NodeId::ZERO, event);
+        out.record(TraceEvent { fields: &fields, ..event });
     }
     out.finish().map(drop)
 }

@@ -7,7 +7,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use synod::Protocol;
+use synod::{Admin, Protocol};
 use synod_kit::{Signal, Wait};
 
 use super::node::Role;
@@ -60,6 +60,16 @@ impl Cluster {
         let mut cluster = Self { nodes, members, role, protocol, trace: trace.to_owned(), starts };
         cluster.add()?;
         Ok(cluster)
+    }
+
+    /// Starts one node after another, until there are so many voters.
+    pub(super) async fn grow_to(&mut self, size: u64) -> anyhow::Result<()> {
+        for id in 2..=size {
+            self.add()?;
+            let added = Admin::connect(self.addresses()).promote(id).await;
+            added.with_context(|| format!("node {id} can't join"))?;
+        }
+        Ok(())
     }
 
     /// Starts a new node, which founds the cluster or joins it.

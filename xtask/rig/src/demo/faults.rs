@@ -10,41 +10,23 @@ use tokio::time::{sleep, timeout};
 use super::cluster::Cluster;
 use crate::stage::Stage;
 
-/// A leader that was killed or paused.
-#[derive(Clone, Debug)]
-pub(super) struct Failure {
-    /// When, in nanoseconds since the start.
-    pub(super) at: u64,
-    /// Which node.
-    pub(super) node: usize,
-    /// How.
-    pub(super) how: &'static str,
-}
-
 /// Something that was done to a node.
-#[derive(Clone, Debug)]
 pub(super) struct Act {
     /// When, in nanoseconds since the start.
     pub(super) at: u64,
     /// Which node, from 0.
     pub(super) node: usize,
-    /// The name of the event in the trace: `Crash`, `Pause` or `Resume`.
-    pub(super) event: &'static str,
+    pub(super) what: &'static str,
 }
 
-/// Everything that was done.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Played {
-    /// Leaders that were killed or paused.
-    pub(super) failures: Vec<Failure>,
-    /// Everything, in order.
+/// Does things to the nodes while the clients run.
+pub(super) struct Script<'a> {
+    pub(super) cluster: &'a mut Cluster,
+    pub(super) stage: &'a Stage,
+    /// What clients must recover from, in the words of the summary.
+    pub(super) failures: Vec<Act>,
+    /// The events of the trace: `Crash`, `Pause` and `Resume`.
     pub(super) acts: Vec<Act>,
-}
-
-impl Played {
-    fn note(&mut self, stage: &Stage, node: usize, event: &'static str) {
-        self.acts.push(Act { at: stage.nanos(), node, event });
-    }
 }
 
 /// The time before each fault.
@@ -52,84 +34,88 @@ const CALM: Duration = Duration::from_millis(1500);
 /// The longest time without a leader.
 const ELECTION: Wait = Wait::within(Duration::from_secs(10));
 
-/// Causes faults until the time is up. All nodes run again at the end.
-pub(super) async fn play(cluster: &mut Cluster, stage: &Stage) -> anyhow::Result<Played> {
-    let mut played = Played::default();
-    for act in 0u32.. {
-        // Clients get time to write after each fault, even if it has lasted beyond the end.
-        sleep(if act == 0 { CALM.min(stage.left()) } else { CALM }).await;
-        cluster.nodes.ensure_running()?;
-        if act > 0 && stage.left() < 2 * CALM {
-            break;
-        }
-        let leader = leader(cluster, None).await?;
-        let follower = (leader + 1) % cluster.members.len();
-        match act % 3 {
-            0 => kill(cluster, stage, leader, &mut played).await?,
-            1 => pause(cluster, stage, follower, "a follower", &mut played).await?,
-            _ => {
-                played.failures.push(Failure { at: stage.nanos(), node: leader, how: "paused" });
-                pause(cluster, stage, leader, "the leader", &mut played).await?;
+impl<'a> Script<'a> {
+    pub(super) fn new(cluster: &'a mut Cluster, stage: &'a Stage) -> Self {
+        Self { cluster, stage, failures: Vec::new(), acts: Vec::new() }
+    }
+
+    /// Causes faults until the time is up. All nodes run again at the end.
+    pub(super) async fn kill_and_pause(&mut self) -> anyhow::Result<()> {
+        for act in 0u32.. {
+            // Clients get time to write after each fault, even if it has lasted beyond the end.
+            sleep(if act == 0 { CALM.min(self.stage.left()) } else { CALM }).await;
+            self.cluster.nodes.ensure_running()?;
+            if act > 0 && self.stage.left() < 2 * CALM {
+                break;
+            }
+            let leader = leader(self.cluster, None).await?;
+            match act % 3 {
+                0 => self.kill_leader(leader).await?,
+                1 => self.pause((leader + 1) % self.cluster.members.len(), "a follower").await?,
+                _ => {
+                    self.failures.push(self.now(leader, "paused"));
+                    self.pause(leader, "the leader").await?;
+                }
             }
         }
+        sleep(self.stage.left()).await;
+        Ok(())
     }
-    sleep(stage.left()).await;
-    stage.call_off();
-    Ok(played)
-}
 
-async fn kill(
-    cluster: &mut Cluster,
-    stage: &Stage,
-    leader: usize,
-    played: &mut Played,
-) -> anyhow::Result<()> {
-    cluster.nodes.kill(leader)?;
-    played.failures.push(Failure { at: stage.nanos(), node: leader, how: "killed" });
-    played.note(stage, leader, "Crash");
-    stage.say(format_args!("killed node {}, the leader", leader + 1));
-    let next = self::leader(cluster, Some(leader)).await?;
-    stage.say(format_args!("node {} is the new leader", next + 1));
-    sleep(Duration::from_millis(500)).await;
-    cluster.run(leader)?;
-    stage.say(format_args!("restarted node {}", leader + 1));
-    Ok(())
-}
-
-async fn pause(
-    cluster: &mut Cluster,
-    stage: &Stage,
-    node: usize,
-    what: &str,
-    played: &mut Played,
-) -> anyhow::Result<()> {
-    cluster.nodes.signal(node, Signal::STOP)?;
-    played.note(stage, node, "Pause");
-    stage.say(format_args!("paused node {}, {what}", node + 1));
-    sleep(CALM).await;
-    cluster.nodes.signal(node, Signal::CONT)?;
-    played.note(stage, node, "Resume");
-    stage.say(format_args!("resumed node {}", node + 1));
-    Ok(())
-}
-
-/// Replaces every node by a new one while clients read and write.
-pub(super) async fn replace_all(cluster: &mut Cluster, stage: &Stage) -> anyhow::Result<Played> {
-    let mut played = Played::default();
-    for old in cluster.members.clone() {
-        sleep(CALM / 3).await;
-        let new = cluster.add()?;
-        let admin = Admin::connect(cluster.addresses());
-        let replaced = admin.replace(old as u64 + 1, new as u64 + 1).await;
-        replaced.with_context(|| format!("node {} can't take the place of node {}", new + 1, old + 1))?;
-        cluster.retire(old).await?;
-        played.failures.push(Failure { at: stage.nanos(), node: old, how: "replaced" });
-        stage.say(format_args!("node {} has taken the place of node {}", new + 1, old + 1));
+    /// Replaces every node by a new one while clients read and write.
+    pub(super) async fn replace_all(&mut self) -> anyhow::Result<()> {
+        for old in self.cluster.members.clone() {
+            sleep(CALM / 3).await;
+            let new = self.cluster.add()?;
+            let admin = Admin::connect(self.cluster.addresses());
+            let replaced = admin.replace(old as u64 + 1, new as u64 + 1).await;
+            replaced.with_context(|| format!("node {} can't take the place of node {}", new + 1, old + 1))?;
+            self.cluster.retire(old).await?;
+            self.failures.push(self.now(old, "replaced"));
+            self.stage.say(format_args!("node {} has taken the place of node {}", new + 1, old + 1));
+        }
+        // On a slow host the time is up already, but clients must still write to the final members.
+        sleep(self.stage.left().max(CALM)).await;
+        Ok(())
     }
-    // On a slow host the time is up already, but clients must still write to the final members.
-    sleep(stage.left().max(CALM)).await;
-    stage.call_off();
-    Ok(played)
+
+    /// `role` says what the node was.
+    pub(super) fn kill(&mut self, node: usize, role: &str) -> anyhow::Result<()> {
+        self.cluster.nodes.kill(node)?;
+        self.failures.push(self.now(node, "killed"));
+        self.acts.push(self.now(node, "Crash"));
+        self.stage.say(format_args!("killed node {}, {role}", node + 1));
+        Ok(())
+    }
+
+    pub(super) async fn restart_soon(&mut self, node: usize) -> anyhow::Result<()> {
+        sleep(Duration::from_millis(500)).await;
+        self.cluster.run(node)?;
+        self.stage.say(format_args!("restarted node {}", node + 1));
+        Ok(())
+    }
+
+    async fn kill_leader(&mut self, node: usize) -> anyhow::Result<()> {
+        self.kill(node, "the leader")?;
+        let next = leader(self.cluster, Some(node)).await?;
+        self.stage.say(format_args!("node {} is the new leader", next + 1));
+        self.restart_soon(node).await
+    }
+
+    async fn pause(&mut self, node: usize, role: &str) -> anyhow::Result<()> {
+        self.cluster.nodes.signal(node, Signal::STOP)?;
+        self.acts.push(self.now(node, "Pause"));
+        self.stage.say(format_args!("paused node {}, {role}", node + 1));
+        sleep(CALM).await;
+        self.cluster.nodes.signal(node, Signal::CONT)?;
+        self.acts.push(self.now(node, "Resume"));
+        self.stage.say(format_args!("resumed node {}", node + 1));
+        Ok(())
+    }
+
+    fn now(&self, node: usize, what: &'static str) -> Act {
+        Act { at: self.stage.nanos(), node, what }
+    }
 }
 
 /// What a node says about itself, if it answers soon.

@@ -6,19 +6,18 @@ mod census;
 mod script;
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use synod::groups::{GroupSpec, Groups};
 use synod::{Protocol, Remote};
-use synod_sim::linear::{Kind, Operation};
 use tokio::task::JoinSet;
 use xtask::Verdict;
 
+use super::faults::Script;
 use super::node::Role;
-use super::{Args, Run, audit, calls, node, page, report, workload};
+use super::{Args, audit, node, report, workload};
 use census::Census;
-use script::Script;
 
 const GROUPS: usize = 64;
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,37 +33,24 @@ pub(super) async fn show(args: &Args, folder: &Path, trace: &Path) -> anyhow::Re
     ));
 
     let clients = workload::start(args, &cluster, &names, &stage).await?;
-    let script = Script { cluster: &mut cluster, groups: &groups, stage: &stage, failures: Vec::new() };
-    let failures = script.play().await?;
-    let mut calls = workload::stop(clients).await?;
-    stage.finish();
-    let span = stage.at();
+    let mut script = Script::new(&mut cluster, &stage);
+    script.change_members(&groups).await?;
+    let mut run = workload::stop(clients, &stage, script.failures).await?;
     let census = Census::settled(&groups, &mut cluster).await?;
     let keys = workload::keys(args, &cluster, &names, READ_TIMEOUT).await?;
-    let ends = audit::read_groups(args.clients, keys, &stage, &mut calls).await?;
+    let ends = audit::read_groups(args.clients, keys, &stage, &mut run.calls).await?;
     cluster.stop().await?;
 
-    let refused = calls.iter().filter(|call| call.refused).count();
-    let run = Run { history: calls::history(&calls), refused, failures, span };
-    report::write_history(&folder.join("history.ndjson"), &run)?;
-    let judged = Instant::now();
-    let findings = audit::Findings { misplaced: census.problems(), ..audit::check_run(&run, &ends) };
-    let fewest = names.iter().map(|name| writes_in(name, &run.history)).min().unwrap_or(0);
+    let writes_in = |group: &String| run.writes().filter(|it| it.key.starts_with(group)).count();
+    let fewest = names.iter().map(writes_in).min().unwrap_or(0);
     let mut rows = vec![("groups", format!("{GROUPS}, each with {fewest} writes or more"))];
     rows.extend(census.rows());
-    report::print(&run, &findings, &rows, judged.elapsed(), folder);
+    let findings = report::judge(&run, &ends, census.problems(), &rows, folder)?;
     if !args.keep {
         cluster.remove_data()?;
     }
     let unused = (fewest == 0).then(|| "a group has acknowledged no write".to_owned());
-    match report::vacuous(&run).or(unused).filter(|_| findings.is_empty()) {
-        Some(nothing) => {
-            println!("This run proves nothing: {nothing}. To repeat it: {}", page::command(args));
-        }
-        None if findings.is_empty() => return Ok(Verdict::Holds),
-        None => println!("To repeat the run: {}", page::command(args)),
-    }
-    Ok(Verdict::Broken)
+    Ok(report::verdict(&findings, report::vacuous(&run).or(unused)))
 }
 
 /// Returns their names.
@@ -79,12 +65,4 @@ async fn create(groups: &Groups) -> anyhow::Result<Vec<String>> {
     }
     creations.join_all().await.into_iter().try_for_each(|created| created.map(drop))?;
     Ok(names)
-}
-
-/// How many writes a group has acknowledged.
-fn writes_in(group: &str, history: &[Operation]) -> usize {
-    history
-        .iter()
-        .filter(|it| it.key.starts_with(group) && it.kind != Kind::Get && it.complete.is_some())
-        .count()
 }

@@ -12,56 +12,46 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use synod::{Admin, LockHolder, Locks};
-use synod_kit::{Cluster, Signal, Wait};
+use synod_kit::{Signal, Wait};
 use tokio::time::sleep;
 use xtask::Verdict;
 
+use super::cluster::{Cluster, remove_own};
 use super::node::Role;
 use super::{Args, Plant};
 use crate::stage::Stage;
 use file::{File, Line};
+pub(super) use process::work;
 use process::{LOCK, TTL};
-pub(super) use process::{serve, work};
 
-const NODES: usize = 3;
+const NODES: u64 = 3;
 const WORKERS: usize = 4;
 /// The time before each fault.
 const CALM: Duration = Duration::from_millis(1500);
 
-/// For a leader of the lock service.
-const WAIT: Wait = Wait::within(Duration::from_secs(20));
+/// For a holder of the lock.
+const WAIT: Wait = Wait::within(Duration::from_secs(20)).every(Duration::from_millis(5));
 
 /// Runs the scenario.
 pub(super) async fn show(folder: &Path, args: &Args) -> anyhow::Result<Verdict> {
-    super::cluster::remove_own(folder).context("cannot remove the files of the previous run")?;
+    remove_own(folder).context("cannot remove the files of the previous run")?;
     std::fs::create_dir_all(folder)?;
-    let file = File::serve(&folder.join("lines.txt"), args.plant != Some(Plant::NoFence)).await?;
-    let mut nodes = Cluster::in_directory(&folder.join("nodes"), NODES)?;
-    let addresses = nodes.addresses().to_vec();
-    for node in 0..NODES {
-        let mut command = Role::LockNode.command(args.engine.protocol())?;
-        command.arg(nodes.data(node)).arg(nodes.address(node)).args(addresses.first().filter(|_| node > 0));
-        nodes.start(node, command)?;
-    }
-    let admin = Admin::connect(&addresses);
-    let all_vote = async || {
-        let voters = admin.overview().await?.members.iter().filter(|it| it.votes).count();
-        (voters >= NODES).then_some(()).context("not all nodes vote")
-    };
-    WAIT.every(Duration::from_millis(50)).eventually_async("the lock service", all_vote).await?;
-    let mut workers = Cluster::in_directory(&folder.join("workers"), 0)?;
+    let path = folder.join("lines.txt");
+    let file = File::serve(&path, args.plant != Some(Plant::NoFence)).await?;
+    let mut cluster =
+        Cluster::start(&folder.join("nodes"), Role::LockNode, args.engine, &folder.join("trace"))?;
+    cluster.grow_to(NODES).await?;
+    let addresses = cluster.addresses();
+    let mut workers = synod_kit::Cluster::in_directory(&folder.join("workers"), 0)?;
     for worker in 0..WORKERS {
-        let mut command = Role::LockWorker.command(args.engine.protocol())?;
+        let mut command = Role::LockWorker.command(args.engine)?;
         command.args([(worker + 1).to_string(), file.address.to_string()]).args(&addresses);
         workers.start(worker, command)?;
     }
     let stage = Stage::new(Duration::from_secs(args.seconds));
-    stage.say(format_args!(
-        "{WORKERS} processes append to {}, one at a time",
-        folder.join("lines.txt").display()
-    ));
+    stage.say(format_args!("{WORKERS} processes append to {}, one at a time", path.display()));
 
-    let locks = Locks::connect(&addresses);
+    let (admin, locks) = (Admin::connect(&addresses), Locks::connect(&addresses));
     let mut acts = BTreeSet::new();
     for act in 0.. {
         sleep(CALM.min(stage.left())).await;
@@ -78,7 +68,8 @@ pub(super) async fn show(folder: &Path, args: &Args) -> anyhow::Result<Verdict> 
             }
             1 => {
                 let leader = usize::try_from(admin.overview().await?.leader)? - 1;
-                nodes.restart(leader)?;
+                cluster.nodes.kill(leader)?;
+                cluster.run(leader)?;
                 format!("killed node {}, the leader of the lock service", leader + 1)
             }
             2 => {
@@ -97,14 +88,14 @@ pub(super) async fn show(folder: &Path, args: &Args) -> anyhow::Result<Verdict> 
     }
     sleep(stage.left()).await;
     stage.finish();
-    drop((workers, nodes));
+    drop((workers, cluster));
     Ok(judge(&file.lines(), acts.len()))
 }
 
 /// Who has the lock: the number of its process, from 0.
 async fn holder(locks: &Locks) -> anyhow::Result<(usize, LockHolder)> {
     let ask = async || locks.holders(LOCK).await?.pop().context("nobody gets the lock");
-    let holder = WAIT.every(Duration::from_millis(5)).eventually_async("a holder", ask).await?;
+    let holder = WAIT.eventually_async("a holder", ask).await?;
     let number = holder.name.strip_prefix("worker ").and_then(|number| number.parse::<usize>().ok());
     Ok((number.context("a holder with a surprising name")? - 1, holder))
 }

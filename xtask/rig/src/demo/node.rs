@@ -1,10 +1,10 @@
-//! A node of the key-value service, without the HTTP interface, TLS and configuration files of `synod-kv`, which take long to build.
+//! A node of the lock or key-value service, without the HTTP interface, TLS and configuration files of `synod-kv`, which take long to build.
 
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Error;
-use synod::{Node, Protocol, Start};
+use synod::{App, LockTable, Node, NodeBuilder, NodeOptions, Protocol, Start};
 use synod_kv::service::KeyValue;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -43,20 +43,28 @@ pub(super) async fn serve(
     seeds: &[String],
 ) -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
-    let mut terminate = signal(SignalKind::terminate())?;
-    let has_groups = role == Role::GroupNode;
     // Each busy group has heartbeats of its own, which are expensive in an unoptimised build.
-    let (election_ms, heartbeat_ms) = if has_groups { (1000, 250) } else { (500, 50) };
-    let builder = Node::builder(data, KeyValue::default()).listen(address).options(|options| {
+    let (election_ms, heartbeat_ms) = if role == Role::GroupNode { (1000, 250) } else { (500, 50) };
+    let configure = |options: &mut NodeOptions| {
         options.protocol = protocol;
         options.consensus.election_timeout = Duration::from_millis(election_ms);
         options.consensus.heartbeat_interval = Duration::from_millis(heartbeat_ms);
         options.driver.fast_service = true;
         options.trace = Some(trace.into());
-    });
-    let builder = if has_groups { builder.group_kind(KIND, KeyValue::default) } else { builder };
+    };
+    let store = || Node::builder(data, KeyValue::default()).options(configure);
+    match role {
+        Role::KvNode => run(store(), address, seeds).await,
+        Role::GroupNode => run(store().group_kind(KIND, KeyValue::default), address, seeds).await,
+        _ => run(Node::builder(data, LockTable::default()).options(configure), address, seeds).await,
+    }
+}
+
+async fn run(builder: NodeBuilder<impl App>, address: &str, seeds: &[String]) -> anyhow::Result<()> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let start = if seeds.is_empty() { Start::Bootstrap } else { Start::join(seeds) };
     let node = tokio::select! {
-        node = builder.start(if seeds.is_empty() { Start::Bootstrap } else { Start::join(seeds) }) => node?,
+        node = builder.listen(address).start(start) => node?,
         _ = terminate.recv() => return Ok(()),
     };
     tokio::select! {

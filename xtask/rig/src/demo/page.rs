@@ -7,54 +7,29 @@ use synod_sim::linear::{Failure, Operation};
 use synod_transport::trace::Value;
 
 use super::audit::Findings;
-use super::{Args, Engine, Scenario};
-use crate::process::name;
-
-/// The command that repeats the run. Timing differs each time.
-pub(super) fn command(args: &Args) -> String {
-    let plant = args.plant.map(|it| format!(" --plant {}", name(&it))).unwrap_or_default();
-    let scenario = match args.scenario {
-        Scenario::Faults => String::new(),
-        other => format!(" --scenario {}", name(&other)),
-    };
-    let engine = if args.engine == Engine::Paxos { " --engine paxos" } else { "" };
-    let Args { nodes, seconds, clients, keys, seed, .. } = args;
-    format!(
-        "cargo xtask demo --nodes {nodes} --seconds {seconds} --clients {clients} --keys {keys} --seed {seed}{scenario}{engine}{plant}"
-    )
-}
+use super::{Args, Scenario};
+use crate::process::command_line;
 
 /// Draws the traces in `folder`. The page opens at the first violation.
 pub(super) fn draw(args: &Args, folder: &Path, findings: &Findings, out: &Path) -> anyhow::Result<()> {
     let mut run = processes_in(folder)?;
     run.violation = violation(&run, findings);
-    let mut story = vec![
-        match args.scenario {
-            Scenario::RollingReplace => "Real processes replicate a key-value store, with real sockets and disks. Each is replaced by a \
-                                         new one while clients read and write.",
-            _ => "Real processes replicate a key-value store, with real sockets and disks. Leaders are killed and \
-                                 paused while clients read and write.",
-        }
-        .to_owned(),
-        "Each process has its own clock. Messages between them show how the clocks relate; the remaining error is below \
-         each name."
-            .to_owned(),
-    ];
-    story.push(match &run.violation {
-        None => {
-            "All answers that clients got are linearizable, and no acknowledged write was lost.".to_owned()
-        }
-        Some((_, text)) => format!("The red line marks the problem: {text}."),
-    });
-    let look = Look {
-        title: match args.scenario {
-            Scenario::RollingReplace => format!("{} processes, all replaced", args.nodes),
-            _ => format!("{} processes, some killed and paused", args.nodes),
-        },
-        story,
-        command: format!("{} --html {}", command(args), out.display()),
-        ..Look::default()
+    let (title, faults) = match args.scenario {
+        Scenario::RollingReplace => ("all replaced", "Each is replaced by a new one"),
+        _ => ("some killed and paused", "Leaders are killed and paused"),
     };
+    let setting = "Real processes replicate a key-value store, with real sockets and disks.";
+    let clocks = "Each process has its own clock. Messages between them show how the clocks relate; the remaining error is below \
+                  each name.";
+    let outcome = match &run.violation {
+        None => "All answers that clients got are linearizable, and no acknowledged write was lost.".into(),
+        Some((_, text)) => format!("The red line marks the problem: {text}."),
+    };
+    let story = vec![format!("{setting} {faults} while clients read and write."), clocks.into(), outcome];
+    let mut command = command_line("demo");
+    command.extend(args.html.is_none().then(|| format!(" --html {}", out.display())));
+    let look =
+        Look { title: format!("{} processes, {title}", args.nodes), story, command, ..Look::default() };
     xtask::write_file(out, &page(&run, &look))
 }
 

@@ -13,7 +13,7 @@ pub(super) const CLIENTS: &str = "clients.ndjson";
 pub(super) const FAULTS: &str = "faults.ndjson";
 
 /// The contents of a file.
-#[derive(Debug, PartialEq, Eq, Default)]
+#[derive(Default)]
 struct Held {
     lines: usize,
     steps: usize,
@@ -113,15 +113,12 @@ fn read_one(file: &Path) -> anyhow::Result<Held> {
 
 /// The traces of nodes in a folder, ordered by name.
 fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(folder).with_context(|| format!("trace: {}", folder.display()))? {
-        let entry = entry?;
-        let name = entry.file_name();
-        let name = name.to_string_lossy();
-        if name.starts_with("node-") && name.contains(".life-") && name.ends_with(".ndjson") {
-            files.push(entry.path());
-        }
-    }
+    let entries = fs::read_dir(folder).with_context(|| format!("trace: {}", folder.display()))?;
+    let mut files = entries.map(|entry| Ok(entry?.path())).collect::<anyhow::Result<Vec<_>>>()?;
+    files.retain(|file| {
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        name.starts_with("node-") && name.contains(".life-") && name.ends_with(".ndjson")
+    });
     files.sort();
     Ok(files)
 }

@@ -6,20 +6,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use synod::{Admin, CallError, Remote};
+use synod::{CallError, Remote};
 use synod_kv::service::{Command, Expect, KeyValue, Reply, Version, Versioned};
 use synod_sim::linear::{Answer, Kind, Operation};
 use synod_transport::rng::Rng;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::calls::Run;
 use super::cluster::Cluster;
+use super::faults::Act;
 use super::node::Role;
 use super::{Args, Plant};
-use crate::load::{self, Call, Workload};
+use crate::load::Call;
 use crate::stage::Stage;
 
 pub(super) type Client = synod::Client<KeyValue>;
+type Workers = JoinSet<anyhow::Result<Vec<Call>>>;
 
 /// A key, as one client knows it.
 pub(super) struct Key {
@@ -43,13 +46,9 @@ pub(super) async fn build(
     role: Role,
     trace: &Path,
 ) -> anyhow::Result<(Cluster, Stage)> {
-    let mut cluster = Cluster::start(folder, role, args.engine.protocol(), trace)?;
+    let mut cluster = Cluster::start(folder, role, args.engine, trace)?;
     let stage = Stage::new(Duration::from_secs(args.seconds));
-    for id in 2..=args.nodes {
-        cluster.add()?;
-        let added = Admin::connect(cluster.addresses()).promote(id).await;
-        added.with_context(|| format!("node {id} can't join"))?;
-    }
+    cluster.grow_to(args.nodes).await?;
     let client = synod::connect(cluster.addresses());
     write(&client, "ready", Some("yes"), Expect::Anything)
         .await
@@ -64,7 +63,7 @@ pub(super) async fn start(
     cluster: &Cluster,
     groups: &[String],
     stage: &Stage,
-) -> anyhow::Result<JoinSet<anyhow::Result<Vec<Call>>>> {
+) -> anyhow::Result<Workers> {
     let (mut rng, done, mut workers) = (Rng::new(args.seed), Arc::default(), Vec::new());
     for id in 0..args.clients {
         let nodes = cluster.addresses().into_iter().filter(|_| groups.is_empty());
@@ -84,9 +83,12 @@ pub(super) async fn start(
     Ok(workers.into_iter().map(Worker::run).collect())
 }
 
-/// Waits until all clients have stopped, and returns what they recorded.
-pub(super) async fn stop(clients: JoinSet<anyhow::Result<Vec<Call>>>) -> anyhow::Result<Vec<Call>> {
-    Ok(clients.join_all().await.into_iter().collect::<anyhow::Result<Vec<_>>>()?.concat())
+/// Calls the clients off, and returns what they recorded.
+pub(super) async fn stop(clients: Workers, stage: &Stage, failures: Vec<Act>) -> anyhow::Result<Run> {
+    stage.call_off();
+    let calls = clients.join_all().await.into_iter().collect::<anyhow::Result<Vec<_>>>()?.concat();
+    stage.finish();
+    Ok(Run { calls, failures, span: stage.at() })
 }
 
 /// All keys of these groups, or of the default group if there are none, with a new session in each group.
@@ -163,12 +165,17 @@ struct Worker {
 
 impl Worker {
     async fn run(mut self) -> anyhow::Result<Vec<Call>> {
-        load::run(self.id, &self.stage.clone(), &mut self).await?;
+        let stage = self.stage.clone();
+        while !stage.is_over() {
+            let (key, kind) = self.next().await?;
+            let call = Call::record(&stage, self.id, (&key, &kind), self.send(&key, &kind)).await?;
+            self.calls.push(call);
+            stage.tick(self.done.fetch_add(1, Ordering::Relaxed) + 1);
+        }
         Ok(self.calls)
     }
-}
 
-impl Workload for Worker {
+    /// Waits until the next operation is due, and returns it with its key.
     async fn next(&mut self) -> anyhow::Result<(String, Kind)> {
         if let Some(Operation { key, kind, result, .. }) = self.calls.last().map(|it| &it.operation) {
             // A stale read follows a put at once, while followers may not know yet that it is committed.
@@ -222,10 +229,5 @@ impl Workload for Worker {
             (_, other) => return Err(other.err().unwrap_or(CallError::Reply).into()),
         };
         Ok(Some(answer))
-    }
-
-    async fn note(&mut self, call: Call) {
-        self.calls.push(call);
-        self.stage.tick(self.done.fetch_add(1, Ordering::Relaxed) + 1);
     }
 }

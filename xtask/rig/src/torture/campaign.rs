@@ -38,6 +38,7 @@ use synod_sim::linear::{Answer, Kind, Operation};
 use xtask::Verdict;
 use xtask::tools::installed;
 
+use crate::process::{command_line, sibling};
 use crate::sandbox::{self, Output};
 use crate::stage::Stage;
 use crate::torture::cluster::Cluster;
@@ -66,7 +67,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         link::check_tools()?;
         installed("strace", "strace")?;
         libfaketime()?;
-        args.operator.then(|| crate::process::sibling("synodctl")).transpose()?;
+        args.operator.then(|| sibling("synodctl")).transpose()?;
         return Output::claim("torture", &args.name())?.repeat_inside();
     };
     let mut cluster = start(args, &directory)?;
@@ -74,19 +75,17 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     groups::create(&cluster, &names)?;
     let recorder = Recorder::new(Stage::new(args.length()?));
     let stage = recorder.stage.clone();
-    stage.say(format_args!(
-        "started {}; their logs are in {}",
-        describe(args, &cluster),
-        directory.display()
-    ));
+    let nodes = describe(args, &cluster);
+    stage.say(format_args!("started {nodes}; their logs are in {}", directory.display()));
 
     let mut rng = Rng::new(args.seed);
     let mut load = Load::start(args, &cluster, &recorder, &mut rng)?;
-    let faults = match args.operator {
-        true => maintenance::run(args, Nemesis::new(&mut cluster, &recorder, &names), &mut load, &mut rng)?,
-        false => nemesis::run(&mut cluster, &recorder, &args.kinds(), &names, &mut rng)?,
-    };
-    let span = stage.at();
+    let nemesis = Nemesis { cluster: &mut cluster, recorder: &recorder, groups: &names };
+    match args.operator {
+        true => maintenance::run(args, nemesis, &mut load, &mut rng)?,
+        false => nemesis.run(&args.kinds(), &mut rng)?,
+    }
+    recorder.journal().span = stage.at();
     load.stop(&mut cluster)?;
     stage.finish();
 
@@ -98,19 +97,8 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     }
     collect(&mut cluster, &mut journal)?;
     let begun = Instant::now();
-    let mut checks = checks::all(&journal, args.engine(), args.groups().is_some());
-    if args.operator {
-        checks.extend(checks::of_operator(&journal));
-    }
-    let run = report::Run {
-        args,
-        span,
-        faults: &faults,
-        journal: &journal,
-        checks: &checks,
-        checking: begun.elapsed(),
-    };
-    run.publish(&directory)?;
+    let checks = checks::all(&journal, args.engine(), args.groups().is_some(), args.operator);
+    report::publish(args, &journal, &checks, begun.elapsed(), &directory)?;
     if checks.iter().all(|it| it.problems.is_empty()) {
         return Ok(Verdict::Holds);
     }
@@ -118,7 +106,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         disk::copy(&host.data(), &cluster.directory(host))?;
     }
     println!("\nFAILED. The history, and the logs and data of each host, are in {}.", directory.display());
-    println!("For the same faults in the same order: {}", args.command());
+    println!("For the same faults in the same order: {}", command_line("torture"));
     Ok(Verdict::Broken)
 }
 
@@ -183,12 +171,9 @@ fn read_everything(cluster: &Cluster, stage: &Stage, journal: &mut Journal) -> R
     let mut reads = Vec::new();
     for (client, host) in (journal.last_writes.len() as u64..).zip(&cluster.members) {
         for keys in &chunks {
-            let request = match keys.first().and_then(|key| group_of(key)) {
-                Some(group) => Request::ReadIn { group: group.to_owned(), keys: keys.to_vec() },
-                None => Request::Read(keys.to_vec()),
-            };
+            let group = keys.first().and_then(|key| group_of(key)).map(str::to_owned);
             let invoke = stage.nanos();
-            let values: Vec<Option<String>> = host.ask(&request)?;
+            let values: Vec<Option<String>> = host.ask(&Request::Read { group, keys: keys.to_vec() })?;
             let complete = Some(stage.nanos());
             reads.extend(keys.iter().cloned().zip(values).map(|(key, value)| Operation {
                 client,

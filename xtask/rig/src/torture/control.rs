@@ -87,10 +87,8 @@ pub(crate) enum Request {
     Probe,
     /// The id of its cluster, if the node is ready.
     ReadyIn,
-    /// The values of these keys, from linearizable reads of this node.
-    Read(Vec<String>),
-    /// The same in a further group. A node that has a replica reads from that.
-    ReadIn { group: String, keys: Vec<String> },
+    /// The values of these keys, from linearizable reads of this node. In a further group, a node that has a replica reads from that.
+    Read { group: Option<String>, keys: Vec<String> },
     /// A write and a linearizable read through this node in each of these groups. The answer has a line for each group that fails.
     ProbeGroups(Vec<String>),
     /// The list of groups. It wakes none of them.
@@ -118,7 +116,7 @@ pub(crate) fn ask<T: DeserializeOwned>(socket: &Path, request: &Request) -> Resu
     let seconds = match request {
         Request::Status | Request::Probe | Request::ReadyIn | Request::Groups => 3,
         Request::ProbeGroups(_) => 20,
-        Request::Replace { .. } | Request::Read(_) | Request::ReadIn { .. } => 60,
+        Request::Replace { .. } | Request::Read { .. } => 60,
     };
     let mut stream = UnixStream::connect(socket).context("it isn't serving")?;
     stream.set_read_timeout(Some(Duration::from_secs(seconds)))?;

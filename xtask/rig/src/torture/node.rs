@@ -188,13 +188,12 @@ impl Running {
                 node.check_ready().await.map_err(|why| anyhow!(why))?;
                 json!(format!("{:x}", node.identity().cluster.0))
             }
-            (Request::ReadyIn, Self::Registers(..)) => bail!("registers have no readiness"),
-            (Request::Read(keys), Self::Log(node)) => {
+            (Request::Read { group: None, keys }, Self::Log(node)) => {
                 let read =
                     move |store: &Store| json!(Vec::from_iter(keys.iter().map(|it| store.values.get(it))));
                 node.read(Consistency::Linearizable, read).await?
             }
-            (Request::Read(keys), Self::Registers(registers, _)) => {
+            (Request::Read { group: None, keys }, Self::Registers(registers, _)) => {
                 let mut values = Vec::new();
                 for key in keys {
                     values
@@ -202,7 +201,7 @@ impl Running {
                 }
                 json!(values)
             }
-            (Request::ReadIn { group, keys }, Self::Log(node)) => {
+            (Request::Read { group: Some(group), keys }, Self::Log(node)) => {
                 json!(node.groups().open::<Store>(&group).await?.ask(&GetAll(keys)).await?)
             }
             (Request::ProbeGroups(names), Self::Log(node)) => {
@@ -211,15 +210,13 @@ impl Running {
             (Request::Groups, Self::Log(node)) => {
                 json!(node.groups().with_timeout(PROBE_TIMEOUT).list().await?)
             }
-            (Request::ReadIn { .. } | Request::ProbeGroups(_) | Request::Groups, Self::Registers(..)) => {
-                bail!("registers have no groups")
-            }
             (Request::Replace { old, new, .. }, Self::Log(node)) => {
                 json!(node.admin().with_timeout(Duration::from_secs(10)).replace(old, new).await?)
             }
             (Request::Replace { old, new, address }, Self::Registers(registers, _)) => {
                 json!(registers.replace_node(old, new, address).await?)
             }
+            (_, Self::Registers(..)) => bail!("registers have no groups and no readiness"),
         })
     }
 

@@ -1,6 +1,5 @@
 //! Where the replicas and the leaders of all groups are, and whether they belong there.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
@@ -67,12 +66,9 @@ impl Census {
         }
     }
 
-    /// How many groups each member leads.
-    pub(super) fn leaders(&self) -> BTreeMap<u64, usize> {
-        self.members
-            .iter()
-            .map(|node| (*node, self.groups.iter().filter(|it| it.leader == *node).count()))
-            .collect()
+    /// How many groups a node leads.
+    pub(super) fn led_by(&self, node: u64) -> usize {
+        self.groups.iter().filter(|it| it.leader == node).count()
     }
 
     /// How many active replicas a node has.
@@ -88,35 +84,30 @@ impl Census {
             .iter()
             .filter(|it| it.replicas.len() != it.wanted_replicas || !it.replicas.iter().all(is_member));
         let unsettled = unsettled.map(|it| format!("{} has the active replicas {:?}", it.name, it.replicas));
-        let uneven = self
-            .leaders()
-            .into_iter()
-            .filter(|(_, count)| self.deviation_percent(*count) > TOLERANCE_PERCENT);
-        let uneven =
-            uneven.map(|(node, count)| format!("node {node} leads {count} of {} groups", self.groups.len()));
-        unsettled.chain(uneven).collect()
+        let uneven = self.members.iter().filter(|node| self.deviation_percent(**node) > TOLERANCE_PERCENT);
+        let describe =
+            |node: &u64| format!("node {node} leads {} of {} groups", self.led_by(*node), self.groups.len());
+        unsettled.chain(uneven.map(describe)).collect()
     }
 
     pub(super) fn rows(&self) -> [Row; 4] {
         let columns = |value: &dyn Fn(u64) -> String| {
-            Vec::from_iter(self.members.iter().map(|node| format!("{:<4}", value(*node))))
-                .concat()
-                .trim_end()
-                .to_owned()
+            let row = String::from_iter(self.members.iter().map(|node| format!("{:<4}", value(*node))));
+            row.trim_end().to_owned()
         };
-        let leaders = self.leaders();
-        let worst = leaders.values().map(|count| self.deviation_percent(*count)).max().unwrap_or(0);
+        let worst = self.members.iter().map(|node| self.deviation_percent(*node)).max().unwrap_or(0);
         [
             ("node", columns(&|node| node.to_string())),
             ("  replicas", columns(&|node| self.replicas_on(node).to_string())),
-            ("  leaders", columns(&|node| leaders.get(&node).unwrap_or(&0).to_string())),
+            ("  leaders", columns(&|node| self.led_by(node).to_string())),
             ("spread of leaders", format!("within {worst}% of even ({TOLERANCE_PERCENT}% allowed)")),
         ]
     }
 
-    /// From an even share of the leaders, rounded up.
-    fn deviation_percent(&self, leaders: usize) -> usize {
-        (100 * (leaders * self.members.len()).abs_diff(self.groups.len())).div_ceil(self.groups.len().max(1))
+    /// How far a node is from an even share of the leaders, rounded up.
+    fn deviation_percent(&self, node: u64) -> usize {
+        let all = self.groups.len();
+        (100 * (self.led_by(node) * self.members.len()).abs_diff(all)).div_ceil(all.max(1))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The processes of the scenario, which run this program too.
+//! The processes that want the lock, which run this program too.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -8,28 +8,12 @@ use std::time::Duration;
 
 use synod::lease::holder::Reading;
 use synod::transport::time::{SystemTime, TimeSource as _};
-use synod::{Held, LockTable, Locks, Node, Protocol, Start};
+use synod::{Held, Locks};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The name of the lock.
 pub(super) const LOCK: &str = "file";
 pub(super) const TTL: Duration = Duration::from_secs(2);
-
-/// A node of the lock service. Runs until it is killed.
-pub(crate) async fn serve(
-    folder: &str,
-    engine: Protocol,
-    address: &str,
-    seeds: &[String],
-) -> anyhow::Result<()> {
-    let start = if seeds.is_empty() { Start::Bootstrap } else { Start::join(seeds) };
-    let builder = Node::builder(folder, LockTable::default()).listen(address).options(|options| {
-        options.protocol = engine;
-        options.consensus.election_timeout = Duration::from_millis(500);
-    });
-    builder.start(start).await?.stopped().await;
-    Ok(())
-}
 
 /// Appends to the file whenever it has the lock. Runs until it is killed.
 pub(crate) async fn work(number: &str, file: &str, nodes: &[String]) -> anyhow::Result<()> {

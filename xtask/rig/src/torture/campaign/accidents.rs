@@ -135,13 +135,8 @@ impl Replacement {
         cluster.node(new).number = number;
         cluster.node(old).may_exit = true;
         cluster.start(new)?;
-        Ok(Self {
-            old,
-            old_id,
-            new,
-            number: (cluster.options.engine == Engine::Registers).then_some(number),
-            helper,
-        })
+        let has_registers = cluster.options.engine == Engine::Registers;
+        Ok(Self { old, old_id, new, number: has_registers.then_some(number), helper })
     }
 
     fn attempt(self) -> Result<()> {

@@ -139,27 +139,6 @@ impl Args {
         };
         format!("{}{mode}-{}{plant}", self.engine(), self.seed)
     }
-
-    pub(super) fn command(&self) -> String {
-        let (Self { minutes, seed, nodes, .. }, engine) = (self, self.engine());
-        let mut command = format!(
-            "cargo xtask torture --minutes {minutes} --seed {seed} --engine {engine} --nodes {nodes}"
-        );
-        command.extend(self.groups.map(|count| format!(" --groups {count}")));
-        command.extend(self.operator.then_some(" --operator"));
-        command.extend([
-            list("procedures", &self.procedures),
-            list("faults", &self.faults),
-            list("without", &self.without),
-        ]);
-        command + &self.plant.map(|it| format!(" --plant {}", name(&it))).unwrap_or_default()
-    }
-}
-
-/// An option with its values, or nothing if there are none.
-fn list(flag: &str, values: &[impl ValueEnum]) -> String {
-    let names = Vec::from_iter(values.iter().map(name)).join(",");
-    if values.is_empty() { names } else { format!(" --{flag} {names}") }
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ impl Check {
     }
 }
 
-pub(super) fn all(journal: &Journal, engine: Engine, has_groups: bool) -> Vec<Check> {
+pub(super) fn all(journal: &Journal, engine: Engine, has_groups: bool, has_operator: bool) -> Vec<Check> {
     let mut checks = vec![linearizable(journal), nothing_lost(journal)];
     if engine != Engine::Registers {
         checks.extend([locks(journal), watches(journal), ids(journal)]);
@@ -34,18 +34,19 @@ pub(super) fn all(journal: &Journal, engine: Engine, has_groups: bool) -> Vec<Ch
         checks.push(Check::new("deletions final", journal.deletions, "groups created and deleted", problems));
     }
     checks.push(Check::new("nodes healthy", journal.recoveries, "times", journal.node_problems.clone()));
+    if has_operator {
+        let (procedures, problems) = (journal.procedures.values().sum(), journal.operator_problems.clone());
+        let groups = format!("groups, after {} recoveries of a group", journal.recovered_groups);
+        checks.push(Check::new("procedures finish", procedures, "procedures", problems));
+        checks.push(Check::new(
+            "no group stuck",
+            journal.probed_groups,
+            &groups,
+            journal.stuck_groups.clone(),
+        ));
+        checks.push(one_cluster(journal));
+    }
     checks
-}
-
-/// The further checks of a run with an operator.
-pub(super) fn of_operator(journal: &Journal) -> Vec<Check> {
-    let (procedures, problems) = (journal.procedures.values().sum(), journal.operator_problems.clone());
-    let groups = format!("groups, after {} recoveries of a group", journal.recovered_groups);
-    vec![
-        Check::new("procedures finish", procedures, "procedures", problems),
-        Check::new("no group stuck", journal.probed_groups, &groups, journal.stuck_groups.clone()),
-        one_cluster(journal),
-    ]
 }
 
 fn one_cluster(journal: &Journal) -> Check {
@@ -193,12 +194,8 @@ mod tests {
     fn failed(change: impl FnOnce(&mut Journal)) -> Vec<&'static str> {
         let mut journal = good();
         change(&mut journal);
-        all(&journal, Engine::Raft, true)
-            .into_iter()
-            .chain(of_operator(&journal))
-            .filter(|it| !it.problems.is_empty())
-            .map(|it| it.name)
-            .collect()
+        let checks = all(&journal, Engine::Raft, true, true);
+        checks.into_iter().filter(|it| !it.problems.is_empty()).map(|it| it.name).collect()
     }
 
     #[test]

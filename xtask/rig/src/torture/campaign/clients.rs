@@ -12,7 +12,7 @@ use super::args::Plant;
 use super::groups;
 use super::journal::{Recorder, group_of, reason};
 use crate::app::{Command, Get, Store};
-use crate::load::{self, Call, Workload};
+use crate::load::Call;
 use crate::torture::control::Engine;
 
 pub(super) const COUNT: u64 = 4;
@@ -32,8 +32,6 @@ pub(super) struct Worker {
     recorder: Recorder,
     rng: Rng,
     written: u64,
-    /// How many operations it has begun.
-    begun: u64,
     /// The key and value that it saw last.
     seen: Option<(String, Option<String>)>,
 }
@@ -59,17 +57,17 @@ impl Worker {
             Engine::Raft | Engine::Paxos => Backend::Log(remote.client().with_timeout(timeout)),
         };
         recorder.journal().last_writes.insert(id, 0);
+        // A client that is restarted must not repeat a value.
+        let written = recorder.stage.nanos() / 1_000_000;
         Self {
             id,
             backend,
             groups: groups::Clients::new(),
             timeout,
             plant,
-            // A client that is restarted must not repeat a value.
-            written: recorder.stage.nanos() / 1_000_000,
+            written,
             recorder,
             rng,
-            begun: 0,
             seen: None,
         }
     }
@@ -81,7 +79,16 @@ impl Worker {
 
     #[tokio::main(flavor = "current_thread")]
     pub(super) async fn run(mut self) -> Result<()> {
-        load::run(self.id, &self.recorder.stage.clone(), &mut self).await
+        let stage = self.recorder.stage.clone();
+        for begun in (0..).take_while(|_| !stage.is_over()) {
+            if begun % OPERATIONS_PER_TICK == 0 {
+                sleep(Duration::from_nanos(TICK_NANOS - stage.nanos() % TICK_NANOS)).await;
+            }
+            let (key, kind) = self.choose();
+            let call = Call::record(&stage, self.id, (&key, &kind), self.send(&key, &kind)).await?;
+            self.note(call).await;
+        }
+        Ok(())
     }
 
     /// No value is written twice.
@@ -123,29 +130,13 @@ impl Worker {
             Kind::Delete => Command::Delete { key },
         };
         let reply = client.call(&command).await?;
-        self.recorder
-            .journal()
-            .log(group.as_deref())
-            .numbered
-            .extend(command.value().map(|value| (reply.sequence, value.to_owned())));
-        Ok(if matches!(command, Command::CompareAndSet { .. }) {
-            Answer::Swapped(reply.is_done)
-        } else {
-            Answer::Done
-        })
-    }
-}
-
-impl Workload for Worker {
-    async fn next(&mut self) -> Result<(String, Kind)> {
-        if self.begun % OPERATIONS_PER_TICK == 0 {
-            sleep(Duration::from_nanos(TICK_NANOS - self.recorder.stage.nanos() % TICK_NANOS)).await;
-        }
-        self.begun += 1;
-        Ok(self.choose())
+        let numbered = command.value().map(|value| (reply.sequence, value.to_owned()));
+        self.recorder.journal().log(group.as_deref()).numbered.extend(numbered);
+        let is_swap = matches!(command, Command::CompareAndSet { .. });
+        Ok(if is_swap { Answer::Swapped(reply.is_done) } else { Answer::Done })
     }
 
-    async fn send(&mut self, key: &str, kind: &Kind) -> Result<Option<Answer>> {
+    async fn send(&self, key: &str, kind: &Kind) -> Result<Option<Answer>> {
         let (key, kind) = (key.to_owned(), kind.clone());
         let answer = match &self.backend {
             Backend::Log(default) => {

@@ -12,7 +12,7 @@ use crate::torture::host::Host;
 /// Lets every replica of these groups apply all acknowledged writes, so that a recovery from any one of them may lose none.
 pub(super) fn catch_up(formation: &Formation, names: &[String]) -> Result<()> {
     for (host, name) in formation.keys().flat_map(|host| names.iter().map(move |name| (host, name))) {
-        host.ask::<Vec<Option<String>>>(&Request::ReadIn { group: name.clone(), keys: Vec::new() })?;
+        host.ask::<Vec<Option<String>>>(&Request::Read { group: Some(name.clone()), keys: Vec::new() })?;
     }
     Ok(())
 }

@@ -37,15 +37,6 @@ pub(super) fn names(args: &Args) -> Vec<String> {
 /// By the names of their groups.
 pub(super) type Clients = BTreeMap<String, Client<Store>>;
 
-/// What the load needs.
-pub(super) struct Opened {
-    /// Each has connections and sessions of its own.
-    pub(super) workers: Vec<(Remote, Clients)>,
-    /// Only the busy groups, because a watch would keep the others from being idle.
-    pub(super) watched: Clients,
-    pub(super) churn: Remote,
-}
-
 #[tokio::main(flavor = "current_thread")]
 pub(super) async fn create(cluster: &Cluster, names: &[String]) -> Result<()> {
     let groups = cluster.remote(&cluster.hosts())?.groups();
@@ -55,23 +46,8 @@ pub(super) async fn create(cluster: &Cluster, names: &[String]) -> Result<()> {
     Ok(())
 }
 
-impl Opened {
-    #[tokio::main(flavor = "current_thread")]
-    pub(super) async fn new(cluster: &Cluster, names: &[String], workers: u64) -> Result<Self> {
-        let connect = || cluster.remote(&cluster.hosts());
-        let churn = connect()?;
-        let watched = open(&connect()?, &Vec::from_iter((0..BUSY).map(name))).await?;
-        let mut opened = Self { workers: Vec::new(), watched, churn };
-        for _ in 0..workers {
-            let remote = connect()?;
-            let clients = open(&remote, names).await?;
-            opened.workers.push((remote, clients));
-        }
-        Ok(opened)
-    }
-}
-
-async fn open(remote: &Remote, names: &[String]) -> Result<Clients> {
+#[tokio::main(flavor = "current_thread")]
+pub(super) async fn open(remote: &Remote, names: &[String]) -> Result<Clients> {
     let mut clients = Clients::new();
     for name in names {
         clients.insert(name.clone(), remote.groups().open(name).await?);
@@ -105,19 +81,15 @@ pub(super) async fn churn(id: u64, remote: &Remote, recorder: &Recorder) -> Resu
     churn.repeat(async || churn.groups.delete(TEMPORARY).await).await;
     while churn.cycle().await.is_some() {}
     let end = Instant::now() + DELETION_TIMEOUT;
-    for (group, client) in &churn.deleted {
-        loop {
-            match client.call(&Command::Nothing).await {
-                Err(CallError::Refused(_)) => break,
+    'groups: for (group, client) in &churn.deleted {
+        let outcome = loop {
+            match client.call(&Command::Nothing).await.map(|_| "a reply") {
+                Err(CallError::Refused(_)) => continue 'groups,
                 _ if Instant::now() < end => sleep(PAUSE).await,
-                other => {
-                    break churn.report(format!(
-                        "the deleted group {group} isn't refused: {:?}",
-                        other.map(|_| "a reply")
-                    ));
-                }
+                other => break other,
             }
-        }
+        };
+        churn.report(format!("the deleted group {group} isn't refused: {outcome:?}"));
     }
     recorder.journal().deletions += churn.deleted.len();
     Ok(())
@@ -189,11 +161,8 @@ fn ensure_replicated(formation: &Formation) -> Result<()> {
     for GroupInfo { name, replicas, wanted_replicas, .. } in host.ask::<Vec<GroupInfo>>(&Request::Groups)? {
         let is_complete = replicas.len() == usize::from(wanted_replicas)
             && replicas.iter().all(|it| it.state == ReplicaState::Active && is_member(it.node));
-        ensure!(
-            is_complete,
-            "{name} has the replicas {:?}",
-            Vec::from_iter(replicas.iter().map(|it| (it.node, it.state)))
-        );
+        let places = Vec::from_iter(replicas.iter().map(|it| (it.node, it.state)));
+        ensure!(is_complete, "{name} has the replicas {places:?}");
     }
     Ok(())
 }

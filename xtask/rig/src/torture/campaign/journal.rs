@@ -4,13 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::stage::Stage;
 use synod_sim::linear::Operation;
 
+use super::kind::Fault;
+use crate::stage::Stage;
 use crate::torture::host::Host;
 
 #[derive(Default)]
 pub(super) struct Journal {
+    /// Until the clients were called off.
+    pub(super) span: Duration,
+    /// Those that have ended.
+    pub(super) faults: Vec<Fault>,
     /// Without the operations that were refused.
     pub(super) history: Vec<Operation>,
     /// Every key on every member, after the clients have stopped.

@@ -7,11 +7,13 @@ use anyhow::{Result, anyhow};
 use synod::transport::rng::Rng;
 
 use super::args::Args;
-use super::groups::{self, Opened};
+use super::clients::{COUNT, Worker};
 use super::journal::Recorder;
-use super::{clients, locks, watches};
+use super::{groups, locks, watches};
 use crate::torture::cluster::Cluster;
 use crate::torture::control::Engine;
+
+type Client = Box<dyn FnOnce() -> Result<()> + Send>;
 
 pub(super) struct Load {
     /// The threads end soon after its stage is called off.
@@ -21,14 +23,10 @@ pub(super) struct Load {
 
 impl Load {
     pub(super) fn start(args: &Args, cluster: &Cluster, recorder: &Recorder, rng: &mut Rng) -> Result<Self> {
-        let names = groups::names(args);
-        let opened = args.groups().map(|_| Opened::new(cluster, &names, clients::COUNT)).transpose()?;
-        let mut load = Self { recorder: recorder.fork(), threads: Vec::new() };
-        load.start_in_default_group(args, cluster, rng)?;
-        if let Some(opened) = opened {
-            load.start_in_groups(args, opened, rng);
-        }
-        Ok(load)
+        let recorder = recorder.fork();
+        // No thread starts unless all clients can.
+        let threads = clients(args, cluster, &recorder, rng)?.into_iter().map(spawn).collect();
+        Ok(Self { recorder, threads })
     }
 
     /// Supervises the nodes until all clients have ended.
@@ -39,45 +37,47 @@ impl Load {
         }
         self.threads.drain(..).try_for_each(|it| it.join().map_err(|_| anyhow!("a client has panicked"))?)
     }
+}
 
-    fn start_in_default_group(&mut self, args: &Args, cluster: &Cluster, rng: &mut Rng) -> Result<()> {
-        let (Self { recorder, threads }, mut seeds) = (self, cluster.hosts());
-        let mut remote = || {
-            seeds.rotate_left(1);
-            cluster.remote(&seeds)
-        };
-        let (engine, plant) = (args.engine(), args.plant);
-        let in_default = plant.filter(|_| args.groups().is_none());
-        for id in 0..clients::COUNT {
-            let client =
-                clients::Worker::new(id, &remote()?, engine, in_default, recorder.clone(), rng.fork(id));
-            threads.push(spawn(move || client.run()));
-        }
-        if engine != Engine::Registers {
-            for id in 0..locks::COUNT {
-                let (remote, recorder) = (remote()?, recorder.clone());
-                threads.push(spawn(move || locks::run(id, &remote, plant, &recorder)));
-            }
-            for _ in 0..watches::COUNT {
-                let (remote, recorder) = (remote()?, recorder.clone());
-                threads.push(spawn(move || watches::run(remote.client(), None, in_default, &recorder)));
-            }
-        }
-        Ok(())
+/// Each has connections and sessions of its own.
+fn clients(args: &Args, cluster: &Cluster, recorder: &Recorder, rng: &mut Rng) -> Result<Vec<Client>> {
+    let (mut clients, mut seeds) = (Vec::<Client>::new(), cluster.hosts());
+    let mut connect = || {
+        seeds.rotate_left(1);
+        cluster.remote(&seeds)
+    };
+    let (engine, plant) = (args.engine(), args.plant);
+    let in_default = plant.filter(|_| args.groups().is_none());
+    for id in 0..COUNT {
+        let worker = Worker::new(id, &connect()?, engine, in_default, recorder.clone(), rng.fork(id));
+        clients.push(Box::new(|| worker.run()));
     }
-
-    fn start_in_groups(&mut self, args: &Args, Opened { workers, watched, churn }: Opened, rng: &mut Rng) {
-        let (Self { recorder, threads }, plant) = (self, args.plant);
-        for (id, (remote, groups)) in (clients::COUNT..).zip(workers) {
-            let worker =
-                clients::Worker::new(id, &remote, args.engine(), plant, recorder.clone(), rng.fork(id));
-            threads.push(spawn(move || worker.in_groups(groups).run()));
+    if engine != Engine::Registers {
+        for id in 0..locks::COUNT {
+            let (remote, recorder) = (connect()?, recorder.clone());
+            clients.push(Box::new(move || locks::run(id, &remote, plant, &recorder)));
         }
-        for (name, client) in watched {
+        for _ in 0..watches::COUNT {
+            let (remote, recorder) = (connect()?, recorder.clone());
+            clients.push(Box::new(move || watches::run(remote.client(), None, in_default, &recorder)));
+        }
+    }
+    if args.groups().is_some() {
+        let (names, connect) = (groups::names(args), || cluster.remote(&cluster.hosts()));
+        for id in COUNT..2 * COUNT {
+            let remote = connect()?;
+            let groups = groups::open(&remote, &names)?;
+            let worker = Worker::new(id, &remote, engine, plant, recorder.clone(), rng.fork(id));
+            clients.push(Box::new(|| worker.in_groups(groups).run()));
+        }
+        // Only the busy groups, because a watch would keep the others from being idle.
+        for (name, client) in groups::open(&connect()?, &Vec::from_iter((0..groups::BUSY).map(groups::name)))?
+        {
             let recorder = recorder.clone();
-            threads.push(spawn(move || watches::run(client, Some(&name), plant, &recorder)));
+            clients.push(Box::new(move || watches::run(client, Some(&name), plant, &recorder)));
         }
-        let recorder = recorder.clone();
-        threads.push(spawn(move || groups::churn(2 * clients::COUNT, &churn, &recorder)));
+        let (remote, recorder) = (connect()?, recorder.clone());
+        clients.push(Box::new(move || groups::churn(2 * COUNT, &remote, &recorder)));
     }
+    Ok(clients)
 }

@@ -12,7 +12,6 @@ use synod::transport::rng::Rng;
 use super::args::{Args, Plant};
 use super::groups;
 use super::journal::Recorder;
-use super::kind::Fault;
 use super::load::Load;
 use super::nemesis::{Nemesis, choose};
 use super::operator::Operator;
@@ -27,12 +26,7 @@ use crate::torture::host::Host;
 const READINESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Ends early if a procedure doesn't finish, or the cluster doesn't recover.
-pub(super) fn run(
-    args: &Args,
-    mut nemesis: Nemesis<'_>,
-    load: &mut Load,
-    rng: &mut Rng,
-) -> Result<Vec<Fault>> {
+pub(super) fn run(args: &Args, mut nemesis: Nemesis<'_>, load: &mut Load, rng: &mut Rng) -> Result<()> {
     let recorder = nemesis.recorder.fork();
     let watchers =
         Vec::from_iter(nemesis.cluster.hosts().into_iter().map(|it| watch_readiness(it, &recorder)));
@@ -75,10 +69,9 @@ pub(super) fn run(
             is_stuck = true;
         }
     }
-    probe_groups(nemesis.cluster, &groups::names(args), &recorder);
+    probe_groups(nemesis.cluster, nemesis.groups, &recorder);
     recorder.stage.call_off();
-    watchers.into_iter().try_for_each(|it| it.join().map_err(|_| anyhow!("a watcher has panicked")))?;
-    Ok(nemesis.faults)
+    watchers.into_iter().try_for_each(|it| it.join().map_err(|_| anyhow!("a watcher has panicked")))
 }
 
 /// The autopilot removes nodes that were down for long, and a node can't start on a full disk. A running node must survive one.

@@ -22,41 +22,29 @@ const CALM: Duration = Duration::from_millis(500);
 /// How often a slow recovery says what it waits for.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Ends early if the cluster doesn't recover.
-pub(super) fn run(
-    cluster: &mut Cluster,
-    recorder: &Recorder,
-    kinds: &[Kind],
-    groups: &[String],
-    rng: &mut Rng,
-) -> Result<Vec<Fault>> {
-    let (mut nemesis, mut deck) = (Nemesis::new(cluster, recorder, groups), Vec::new());
-    while let Some(formation) = nemesis.recover()? {
-        if recorder.stage.left().is_zero() {
-            break;
-        }
-        if deck.is_empty() {
-            deck = kinds.to_vec();
-        }
-        let first = deck.swap_remove(usize::try_from(rng.below(deck.len() as u64))?);
-        let seconds = Vec::from_iter(kinds.iter().copied().filter(|it| it.can_be_second() && *it != first));
-        let second = pick(&seconds, rng).copied().filter(|_| first.allows_second() && rng.below(4) > 0);
-        // What a round draws depends on the state of the cluster, and must not change later rounds.
-        nemesis.round(&formation, first, second, &mut rng.fork(0))?;
-    }
-    Ok(nemesis.faults)
-}
-
 pub(super) struct Nemesis<'a> {
     pub(super) cluster: &'a mut Cluster,
     pub(super) recorder: &'a Recorder,
-    groups: &'a [String],
-    pub(super) faults: Vec<Fault>,
+    /// The further groups that the clients use.
+    pub(super) groups: &'a [String],
 }
 
-impl<'a> Nemesis<'a> {
-    pub(super) fn new(cluster: &'a mut Cluster, recorder: &'a Recorder, groups: &'a [String]) -> Self {
-        Self { cluster, recorder, groups, faults: Vec::new() }
+impl Nemesis<'_> {
+    /// Ends early if the cluster doesn't recover.
+    pub(super) fn run(mut self, kinds: &[Kind], rng: &mut Rng) -> Result<()> {
+        let mut deck = Vec::new();
+        while let Some(formation) = self.recover()?.filter(|_| !self.recorder.stage.left().is_zero()) {
+            if deck.is_empty() {
+                deck = kinds.to_vec();
+            }
+            let first = deck.swap_remove(usize::try_from(rng.below(deck.len() as u64))?);
+            let seconds =
+                Vec::from_iter(kinds.iter().copied().filter(|it| it.can_be_second() && *it != first));
+            let second = pick(&seconds, rng).copied().filter(|_| first.allows_second() && rng.below(4) > 0);
+            // What a round draws depends on the state of the cluster, and must not change later rounds.
+            self.round(&formation, first, second, &mut rng.fork(0))?;
+        }
+        Ok(())
     }
 
     fn round(
@@ -83,7 +71,7 @@ impl<'a> Nemesis<'a> {
         self.cluster.mark(&format!("{:.2} s: ending {kind}", now.as_secs_f64()))?;
         heal(self.cluster).with_context(|| format!("cannot end {kind}"))?;
         fault.end = self.recorder.stage.at();
-        self.faults.push(fault);
+        self.recorder.journal().faults.push(fault);
         Ok(())
     }
 
@@ -130,24 +118,18 @@ impl<'a> Nemesis<'a> {
                 }
             })
         })?;
-        if let Err(error) = &formation {
-            self.cluster
-                .problems
-                .push(format!("not healthy {RECOVERY_TIMEOUT:?} after the last fault: {error:#}"));
-        }
+        let unhealthy = |error| format!("not healthy {RECOVERY_TIMEOUT:?} after the last fault: {error:#}");
+        self.cluster.problems.extend(formation.as_ref().err().map(unhealthy));
         for host in self.cluster.hosts() {
             let node = self.cluster.node(host);
             (node.may_exit, node.exits) = (false, Vec::new());
         }
-        let stage = &self.recorder.stage;
+        let (stage, mut journal) = (&recorder.stage, recorder.journal());
         for problem in self.cluster.problems.drain(..) {
             stage.say(format_args!("PROBLEM       {problem}"));
-            self.recorder
-                .journal()
-                .node_problems
-                .push(format!("by {:.1} s: {problem}", stage.at().as_secs_f64()));
+            journal.node_problems.push(format!("by {:.1} s: {problem}", stage.at().as_secs_f64()));
         }
-        self.recorder.journal().recoveries += usize::from(formation.is_ok());
+        journal.recoveries += usize::from(formation.is_ok());
         Ok(formation.ok())
     }
 

@@ -81,7 +81,8 @@ impl<'a, 'b> Operator<'a, 'b> {
     /// Waits without further faults until all nodes are ready.
     pub(super) fn finish(mut self) -> Result<()> {
         let deadline = self.site.begin_step(false)?;
-        self.repeat_until(deadline, |it| it.probe_all("/readyz"))
+        let hosts = self.site.hosts();
+        self.repeat_until(deadline, |it| hosts.iter().try_for_each(|host| it.site.probe(*host, "/readyz")))
     }
 
     /// `docs/operations.md`, "Replace a node".
@@ -318,10 +319,6 @@ impl<'a, 'b> Operator<'a, 'b> {
             }
         }
         Ok(())
-    }
-
-    fn probe_all(&self, path: &str) -> Result<()> {
-        self.site.hosts().into_iter().try_for_each(|host| self.site.probe(host, path))
     }
 
     fn run_with_id(&mut self, command: &str, host: Host) -> Result<()> {

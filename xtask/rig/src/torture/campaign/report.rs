@@ -17,94 +17,79 @@ use crate::process::name;
 /// How many problems of each check are printed.
 const MAX_PROBLEMS: usize = 5;
 
-pub(super) struct Run<'a> {
-    pub(super) args: &'a Args,
-    /// Until the clients were called off.
-    pub(super) span: Duration,
-    pub(super) faults: &'a [Fault],
-    pub(super) journal: &'a Journal,
-    pub(super) checks: &'a [Check],
-    pub(super) checking: Duration,
+pub(super) fn publish(
+    args: &Args,
+    journal: &Journal,
+    checks: &[Check],
+    checking: Duration,
+    directory: &Path,
+) -> Result<()> {
+    let history = directory.join("history.ndjson");
+    write_history(journal, &history)?;
+    for check in checks.iter().filter(|it| !it.problems.is_empty()) {
+        println!("\n{}: {} problems", check.name, check.problems.len());
+        check.problems.iter().take(MAX_PROBLEMS).for_each(|problem| println!("  {problem}"));
+    }
+    print_faults(journal);
+    if !journal.procedures.is_empty() {
+        println!("\n  procedure          count");
+        journal.procedures.iter().for_each(|(name, count)| println!("  {name:19}{count:5}"));
+    }
+    print_operations(args, journal);
+    println!("\n  check              verdict   evidence");
+    for Check { name, evidence, problems } in checks {
+        println!("  {name:19}{:10}{evidence}", if problems.is_empty() { "holds" } else { "VIOLATED" });
+    }
+    println!("\n  {:19}{:.2} s", "checked in", checking.as_secs_f64());
+    println!("  {:19}{}", "history", history.display());
+    Ok(())
 }
 
-impl Run<'_> {
-    pub(super) fn publish(&self, directory: &Path) -> Result<()> {
-        let history = directory.join("history.ndjson");
-        self.write_history(&history)?;
-        for check in self.checks.iter().filter(|it| !it.problems.is_empty()) {
-            println!("\n{}: {} problems", check.name, check.problems.len());
-            check.problems.iter().take(MAX_PROBLEMS).for_each(|problem| println!("  {problem}"));
-        }
-        self.print_faults();
-        if !self.journal.procedures.is_empty() {
-            println!("\n  procedure          count");
-            self.journal.procedures.iter().for_each(|(name, count)| println!("  {name:19}{count:5}"));
-        }
-        self.print_operations();
-        println!("\n  check              verdict   evidence");
-        for Check { name, evidence, problems } in self.checks {
-            println!("  {name:19}{:10}{evidence}", if problems.is_empty() { "holds" } else { "VIOLATED" });
-        }
-        println!("\n  {:19}{:.2} s", "checked in", self.checking.as_secs_f64());
-        println!("  {:19}{}", "history", history.display());
-        Ok(())
+fn print_faults(journal: &Journal) {
+    let (mut kinds, outages) = (BTreeMap::new(), outages(journal));
+    for fault in &journal.faults {
+        let (count, longest) = kinds.entry(fault.kind).or_insert((0, Duration::ZERO));
+        let begun = outages.iter().filter(|(from, until)| *until > fault.begin && *from < fault.end);
+        *longest = begun.map(|(from, until)| *until - *from).fold(*longest, Duration::max);
+        *count += 1;
     }
-
-    fn print_faults(&self) {
-        let (mut kinds, outages) = (BTreeMap::new(), outages(self.journal, self.span));
-        for fault in self.faults {
-            let (count, longest) = kinds.entry(fault.kind).or_insert((0, Duration::ZERO));
-            let begun = outages.iter().filter(|(from, until)| *until > fault.begin && *from < fault.end);
-            *longest = begun.map(|(from, until)| *until - *from).fold(*longest, Duration::max);
-            *count += 1;
-        }
-        println!("\n  fault              count   longest outage, with overlapping faults");
-        for (kind, (count, longest)) in &kinds {
-            println!("  {:19}{count:5}   {:5.1} s", name(kind), longest.as_secs_f64());
-        }
-        let (from, until) =
-            outages.into_iter().max_by_key(|(from, until)| *until - *from).unwrap_or_default();
-        let (all, longest) = (format!("all {} kinds", kinds.len()), (until - from).as_secs_f64());
-        println!("  {all:19}{:5}   {longest:5.1} s, from {:.1} s on", self.faults.len(), from.as_secs_f64());
+    println!("\n  fault              count   longest outage, with overlapping faults");
+    for (kind, (count, longest)) in &kinds {
+        println!("  {:19}{count:5}   {:5.1} s", name(kind), longest.as_secs_f64());
     }
+    let (from, until) = outages.into_iter().max_by_key(|(from, until)| *until - *from).unwrap_or_default();
+    let (all, longest) = (format!("all {} kinds", kinds.len()), (until - from).as_secs_f64());
+    println!("  {all:19}{:5}   {longest:5.1} s, from {:.1} s on", journal.faults.len(), from.as_secs_f64());
+}
 
-    fn print_operations(&self) {
-        let (mut reads, mut writes, mut unknown) = (0, 0, 0);
-        for operation in &self.journal.history {
-            match (&operation.kind, operation.complete) {
-                (_, None) => unknown += 1,
-                (linear::Kind::Get, _) => reads += 1,
-                _ => writes += 1,
-            }
-        }
-        println!("\n  operations in {:.0} s", self.span.as_secs_f64());
-        for (what, count) in [("writes", writes), ("reads", reads), ("unknown outcomes", unknown)] {
-            println!("  {what:17}{count:7}");
-        }
-        let groups = self.journal.history.iter().filter_map(|it| group_of(&it.key));
-        if let Some(count) = self.args.groups() {
-            println!("  {:17}{:7}", format!("in the {count} groups"), groups.count());
-        }
-        for (what, reasons) in [("refused", &self.journal.refusals), ("retried", &self.journal.retries)] {
-            for (why, count) in reasons {
-                println!("  {what:17}{count:7}   {why}");
-            }
+fn print_operations(args: &Args, journal: &Journal) {
+    println!("\n  operations in {:.0} s", journal.span.as_secs_f64());
+    for (what, count) in crate::history::counts(&journal.history) {
+        println!("  {what:17}{count:7}");
+    }
+    let groups = journal.history.iter().filter_map(|it| group_of(&it.key));
+    if let Some(count) = args.groups() {
+        println!("  {:17}{:7}", format!("in the {count} groups"), groups.count());
+    }
+    for (what, reasons) in [("refused", &journal.refusals), ("retried", &journal.retries)] {
+        for (why, count) in reasons {
+            println!("  {what:17}{count:7}   {why}");
         }
     }
+}
 
-    fn write_history(&self, path: &Path) -> Result<()> {
-        let faults = self.faults.iter().map(|Fault { kind, begin, end, description }| {
+fn write_history(journal: &Journal, path: &Path) -> Result<()> {
+    let faults = journal.faults.iter().map(|Fault { kind, begin, end, description }| {
             json!({ "event": name(kind), "at": begin.as_nanos(), "until": end.as_nanos(), "what": description })
         });
-        crate::history::write(path, faults, self.journal.history.iter().chain(&self.journal.last_reads))
-    }
+    crate::history::write(path, faults, journal.history.iter().chain(&journal.last_reads))
 }
 
 /// The intervals in which the default group acknowledged no write, and those in which no other group did, while the clients ran.
-fn outages(Journal { history, pauses, .. }: &Journal, span: Duration) -> Vec<(Duration, Duration)> {
+fn outages(Journal { history, pauses, span, .. }: &Journal) -> Vec<(Duration, Duration)> {
     let (default, others): (Vec<_>, Vec<_>) = history.iter().partition(|it| group_of(&it.key).is_none());
     let mut all =
-        [gaps(&default, span), if others.is_empty() { Vec::new() } else { gaps(&others, span) }].concat();
+        [gaps(&default, *span), if others.is_empty() { Vec::new() } else { gaps(&others, *span) }].concat();
     all.retain(|(from, until)| !pauses.iter().any(|(stop, start)| until > stop && from < start));
     all
 }

@@ -14,11 +14,11 @@ use synod_kit::process::append;
 use synod_kit::{Process, Signal};
 
 use super::args::Args;
+use super::disaster;
 use super::kind::{Fault, Kind};
 use super::load::Load;
 use super::nemesis::{Nemesis, choose};
 use super::scene::{Heal, RECOVERY_TIMEOUT};
-use super::{disaster, groups};
 use crate::process::sibling;
 use crate::torture::cluster::{Formation, addresses};
 use crate::torture::control::{PROBE_PORT, Request, Status};
@@ -77,7 +77,7 @@ impl<'a, 'b> Site<'a, 'b> {
 
     /// The groups that the clients use.
     pub(super) fn groups(&self) -> Vec<String> {
-        groups::names(self.args)
+        self.nemesis.groups.to_vec()
     }
 
     /// A new name at each call, because `synodctl` overwrites nothing.
@@ -240,8 +240,8 @@ impl<'a, 'b> Site<'a, 'b> {
 
     /// Until the time is up. However slow the host is, one fault strikes during a procedure.
     fn wants_faults(&self) -> bool {
-        !self.nemesis.recorder.stage.left().is_zero()
-            || !self.nemesis.faults.iter().any(|it| it.kind.passes())
+        let recorder = self.nemesis.recorder;
+        !recorder.stage.left().is_zero() || !recorder.journal().faults.iter().any(|it| it.kind.passes())
     }
 
     fn outlast(&mut self, mut process: Process, what: &str) -> Result<ExitStatus> {

@@ -26,21 +26,13 @@ pub(super) async fn run(
     let (mut watch, mut seen, mut last, mut end) = (None, Vec::new(), 0, None);
     loop {
         if recorder.stage.is_over() {
-            let goal = || {
-                recorder
-                    .journal()
-                    .log(group)
-                    .numbered
-                    .iter()
-                    .map(|(sequence, _)| *sequence)
-                    .max()
-                    .unwrap_or(0)
-            };
-            let (goal, deadline) = *end.get_or_insert_with(|| (goal(), Instant::now() + DRAIN_TIMEOUT));
+            let newest =
+                || recorder.journal().log(group).numbered.iter().map(|(sequence, _)| *sequence).max();
+            let (goal, deadline) =
+                *end.get_or_insert_with(|| (newest().unwrap_or(0), Instant::now() + DRAIN_TIMEOUT));
             if last >= goal || Instant::now() > deadline {
-                seen.extend(
-                    (last < goal).then(|| Seen::Failure(format!("it is stuck at command {last} of {goal}"))),
-                );
+                let stuck = || Seen::Failure(format!("it is stuck at command {last} of {goal}"));
+                seen.extend((last < goal).then(stuck));
                 recorder.journal().log(group).watches.push(seen);
                 return Ok(());
             }
