@@ -165,6 +165,8 @@ async fn show(args: &Args, folder: &Path) -> anyhow::Result<Verdict> {
     }
     let verdict = report::verdict(&findings, report::vacuous(&run));
     match &args.html {
+        // The page of a run that proves nothing would claim success.
+        _ if findings.is_empty() && verdict == Verdict::Broken => {}
         Some(html) => page::draw(args, trace, &findings, html)?,
         None if !findings.is_empty() => page::draw(args, trace, &findings, &xtask::page_path("demo")?)?,
         None => {}

@@ -63,9 +63,15 @@ pub fn name(value: &impl clap::ValueEnum) -> String {
     value.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
 }
 
-/// The command line that has started this task.
+/// The command line that has started this task, for a shell.
 pub fn command_line(task: &str) -> String {
-    std::env::args().skip(1).fold(format!("cargo xtask {task}"), |line, word| line + " " + &word)
+    let words = std::env::args_os().skip(1).map(|word| quote(&word.to_string_lossy()));
+    words.fold(format!("cargo xtask {task}"), |line, word| line + " " + &word)
+}
+
+fn quote(word: &str) -> String {
+    let is_plain = !word.is_empty() && word.chars().all(|it| it.is_alphanumeric() || "-_.,/=".contains(it));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// Runs a part of a check, and prints how long it took.
@@ -88,4 +94,17 @@ pub fn catch_interrupts() -> Result<()> {
         synod_kit::wait::interrupt();
     });
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_reads_a_quoted_word_unchanged() {
+        for word in ["--faults=kill,wipe", "my traces", "it's $HOME; *", ""] {
+            let line = format!("printf '[%s]' {}", quote(word));
+            assert_eq!(output(Command::new("sh").args(["-c", &line])).unwrap(), format!("[{word}]"));
+        }
+    }
 }

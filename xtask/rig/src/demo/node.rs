@@ -48,9 +48,12 @@ pub(super) async fn serve(
     let configure = |options: &mut NodeOptions| {
         options.protocol = protocol;
         options.consensus.election_timeout = Duration::from_millis(election_ms);
-        options.consensus.heartbeat_interval = Duration::from_millis(heartbeat_ms);
-        options.driver.fast_service = true;
-        options.trace = Some(trace.into());
+        // The lock service keeps the other defaults, so that one scenario runs the service on its own thread.
+        if role != Role::LockNode {
+            options.consensus.heartbeat_interval = Duration::from_millis(heartbeat_ms);
+            options.driver.fast_service = true;
+            options.trace = Some(trace.into());
+        }
     };
     let store = || Node::builder(data, KeyValue::default()).options(configure);
     match role {

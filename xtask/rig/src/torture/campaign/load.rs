@@ -41,6 +41,17 @@ impl Load {
 
 /// Each has connections and sessions of its own.
 fn clients(args: &Args, cluster: &Cluster, recorder: &Recorder, rng: &mut Rng) -> Result<Vec<Client>> {
+    let open = |names: &[String]| {
+        let remote = cluster.remote(&cluster.hosts())?;
+        anyhow::Ok((groups::open(&remote, names)?, remote))
+    };
+    // Opening can fail, and the caller then tries again. So it comes before the first draw from `rng`.
+    let (mut opened, mut watched) = (Vec::new(), None);
+    if args.groups().is_some() {
+        opened = (0..COUNT).map(|_| open(&groups::names(args))).collect::<Result<_>>()?;
+        // Only the busy groups, because a watch would keep the others from being idle.
+        watched = Some(open(&Vec::from_iter((0..groups::BUSY).map(groups::name)))?);
+    }
     let (mut clients, mut seeds) = (Vec::<Client>::new(), cluster.hosts());
     let mut connect = || {
         seeds.rotate_left(1);
@@ -62,21 +73,16 @@ fn clients(args: &Args, cluster: &Cluster, recorder: &Recorder, rng: &mut Rng) -
             clients.push(Box::new(move || watches::run(remote.client(), None, in_default, &recorder)));
         }
     }
-    if args.groups().is_some() {
-        let (names, connect) = (groups::names(args), || cluster.remote(&cluster.hosts()));
-        for id in COUNT..2 * COUNT {
-            let remote = connect()?;
-            let groups = groups::open(&remote, &names)?;
-            let worker = Worker::new(id, &remote, engine, plant, recorder.clone(), rng.fork(id));
-            clients.push(Box::new(|| worker.in_groups(groups).run()));
-        }
-        // Only the busy groups, because a watch would keep the others from being idle.
-        for (name, client) in groups::open(&connect()?, &Vec::from_iter((0..groups::BUSY).map(groups::name)))?
-        {
+    for (id, (groups, remote)) in (COUNT..).zip(opened) {
+        let worker = Worker::new(id, &remote, engine, plant, recorder.clone(), rng.fork(id));
+        clients.push(Box::new(|| worker.in_groups(groups).run()));
+    }
+    if let Some((busy, remote)) = watched {
+        for (name, client) in busy {
             let recorder = recorder.clone();
             clients.push(Box::new(move || watches::run(client, Some(&name), plant, &recorder)));
         }
-        let (remote, recorder) = (connect()?, recorder.clone());
+        let recorder = recorder.clone();
         clients.push(Box::new(move || groups::churn(2 * COUNT, &remote, &recorder)));
     }
     Ok(clients)

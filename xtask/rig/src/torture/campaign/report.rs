@@ -80,8 +80,8 @@ fn print_operations(args: &Args, journal: &Journal) {
 
 fn write_history(journal: &Journal, path: &Path) -> Result<()> {
     let faults = journal.faults.iter().map(|Fault { kind, begin, end, description }| {
-            json!({ "event": name(kind), "at": begin.as_nanos(), "until": end.as_nanos(), "what": description })
-        });
+        json!({ "event": name(kind), "at": begin.as_nanos(), "until": end.as_nanos(), "what": description })
+    });
     crate::history::write(path, faults, journal.history.iter().chain(&journal.last_reads))
 }
 
