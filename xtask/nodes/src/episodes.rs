@@ -18,6 +18,7 @@ use crate::world::{HOSTS, World};
 
 const EPISODES: usize = 5;
 
+/// Their order decides what each seed runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(crate) enum Episode {
     Chaos,

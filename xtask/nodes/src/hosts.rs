@@ -175,16 +175,16 @@ pub(crate) async fn retry<T>(
     let deadline = Instant::now() + limit;
     loop {
         match attempt().await {
-            Err(_) if Instant::now() < deadline => sleep(interval).await,
+            Err(why) if Instant::now() < deadline => tracing::debug!("waiting: {why:#}"),
             outcome => return outcome,
         }
+        sleep(interval).await;
     }
 }
 
-/// Like [`retry`], for the time of a recovery. It logs what it waits for.
-pub(crate) async fn eventually(mut check: impl AsyncFnMut() -> Result<()>) -> Result<()> {
-    let attempt = async || check().await.inspect_err(|why| tracing::debug!("waiting: {why:#}"));
-    retry(RECOVERY, ELECTION_TIMEOUT / 2, attempt).await
+/// Like [`retry`], for the time of a recovery.
+pub(crate) async fn eventually(check: impl AsyncFnMut() -> Result<()>) -> Result<()> {
+    retry(RECOVERY, ELECTION_TIMEOUT / 2, check).await
 }
 
 /// The first address of a host.

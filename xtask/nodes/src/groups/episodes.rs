@@ -14,7 +14,7 @@ use super::{disasters, operator};
 use crate::Fault;
 use crate::hosts::{ELECTION_TIMEOUT, VOTERS, eventually};
 
-/// The operator's episodes come last.
+/// Their order decides what each seed runs. The operator's episodes come last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
 pub(crate) enum Episode {
     Chaos,

@@ -20,21 +20,19 @@ pub(crate) fn scripts(protocol: &str) -> BTreeMap<String, String> {
 pub(crate) fn check(protocol: &str, record: fn(&str) -> Result<String, ScriptError>) {
     let scripts = scripts(protocol);
     assert!(!scripts.is_empty());
+    let mut changes = Vec::new();
     for (name, recorded) in scripts {
         let now = record(&recorded).unwrap_or_else(|error| panic!("{name}.txt: {error}"));
         assert_eq!(record(&recorded).unwrap(), now, "two runs of {name}.txt differ");
         if std::env::var_os("UPDATE_EXPECT").is_some() {
             std::fs::write(format!("{}/{name}.txt", folder(protocol)), now).unwrap();
-            continue;
+        } else if recorded != now {
+            let at = recorded.lines().zip(now.lines()).take_while(|(a, b)| a == b).count();
+            let [old, new] = [&recorded, &now].map(|text| text.lines().nth(at).unwrap_or("(end)"));
+            changes.push(format!("{name}.txt, line {}:\n recorded {old}\n now      {new}", at + 1));
         }
-        let at = recorded.lines().zip(now.lines()).take_while(|(a, b)| a == b).count();
-        let [old, new] = [&recorded, &now].map(|text| text.lines().nth(at).unwrap_or("(end)"));
-        assert!(
-            recorded == now,
-            "{name}.txt, line {}:\n recorded {old}\n now      {new}\ncomplete output:\n{now}",
-            at + 1
-        );
     }
+    assert!(changes.is_empty(), "{}\nUPDATE_EXPECT=1 records the new output.", changes.join("\n"));
 }
 
 fn folder(protocol: &str) -> String {
