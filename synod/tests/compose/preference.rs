@@ -46,7 +46,6 @@ fn term(cluster: &Cluster<List>) -> u64 {
     cluster.node(0).status().term
 }
 
-#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn leadership_returns_after_a_transfer_and_ever_later_after_crashes() {
     for protocol in PROTOCOLS {

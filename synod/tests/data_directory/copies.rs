@@ -120,7 +120,6 @@ async fn a_node_that_is_removed_while_it_joins_and_gets_a_new_id_takes_no_member
     }
 }
 
-#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn one_peer_that_reaches_the_original_is_enough() {
     let (site, nodes) = Site::start(Protocol::Raft, 3).await;

@@ -103,7 +103,6 @@ async fn restore_a_backup(protocol: Protocol, starts: usize, write: Option<u64>)
     assert_eq!(soon(cluster.node(1, "backup").await.unwrap().client().call(&1)).await, Ok(1));
 }
 
-#[synod_slow::slow]
 #[tokio::test]
 async fn a_node_of_raft_that_has_lost_entries_never_votes_again() {
     restore_a_backup(Protocol::Raft, 1, Some(5)).await;
