@@ -9,7 +9,7 @@ use synod_sim::history::Request;
 use synod_transport::host::{Host, HostError};
 use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term};
 use synod_transport::log::{Entry, EntryKind};
-use synod_transport::machine::Event;
+use synod_transport::machine::{Event, Machine};
 use synod_transport::quorum::Members;
 use synod_transport::replication::{Command, Config};
 use synod_transport::store::LogStore;
@@ -28,7 +28,8 @@ use super::syntax::{LONGEST_MS, Link, MOST_NODES, number, numbers, parse_link, u
 const MOST_DELIVERED: u64 = 100_000;
 
 /// The nodes, and the undelivered frames of each link.
-pub(super) struct Cluster<P: Scripted> {
+// With the bound `Scripted` on these types, rustdoc 1.95 panics.
+pub(super) struct Cluster<P: Machine> {
     pub(super) nodes: BTreeMap<u64, Node<P>>,
     links: BTreeMap<Link, VecDeque<Bytes>>,
     cut: BTreeSet<Link>,
@@ -43,7 +44,7 @@ pub(super) struct Cluster<P: Scripted> {
     journal: Journal,
 }
 
-pub(super) struct Node<P: Scripted> {
+pub(super) struct Node<P: Machine> {
     incarnation: u64,
     paused: bool,
     pub(super) snapshot: Option<Snapshot>,
@@ -53,7 +54,7 @@ pub(super) struct Node<P: Scripted> {
     disk: Disk,
 }
 
-pub(super) struct Process<P: Scripted> {
+pub(super) struct Process<P: Machine> {
     pub(super) host: Box<Host<P, Disk>>,
     /// All entries that the service has applied. The first has index 1.
     pub(super) applied: Vec<Position>,
