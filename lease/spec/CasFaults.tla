@@ -5,6 +5,9 @@ EXTENDS Cas
 Always == TRUE
 Anybody(c) == TRUE
 Zero == 0
-OneTickEarly(ticks) == ticks >= Term - 1
+OneTickEarly(ticks) == ticks <= 1
 OnlyValue(it) == it.old = record
+CountTwice(c) == IF IsUnchanged(c) THEN Max(record.left + seen[c].left, Term) - Term ELSE record.left
+EarlierRead(it) == Later(it.ticks)
+EpochFloor == epoch * Writes
 =================================================================================

@@ -7,13 +7,15 @@
 //! 3. writes the record if it has changed, provided that the store still has the same value *and the same epoch*, or else starts again,
 //! 4. calls [`Observer::stored`].
 //!
-//! **A lease ends once a client has seen it unchanged for a whole TTL, on its own monotonic clock.** The store's wall clock only
-//! tells a request that doesn't queue whether that wait is worthwhile.
+//! **A lease ends once clients have seen it unchanged for a whole TTL, on their own monotonic clocks.** A client stores how far it has got,
+//! so processes that live for less than a TTL end a lease together. The store's wall clock only tells them whether that is worthwhile,
+//! unless they call [`StoredClaims::trust_clock`].
 //!
 //! **A store may lose acknowledged writes when a new [epoch](Moment::epoch) begins.** A lost write may have granted a lock, so a
-//! request isn't granted until the epoch is as old as the request's TTL plus lock delay. Holders whose claims have survived keep their locks, and
-//! tokens continue above the epoch's beginning in microseconds. Those two rules do rely on the store's wall clock, and the first one
-//! on all users of a lock having the same TTL.
+//! request isn't granted until the epoch is as old as the request's TTL plus lock delay. Holders whose claims have survived keep their locks.
+//! That wait does rely on the store's wall clock, and on all users of a lock having the same TTL.
+//!
+//! **Tokens follow the store's clock**, in microseconds since 1970. So they keep growing if a record is lost, or an old one returns.
 //!
 //! `spec/Cas.tla` specifies this.
 
@@ -24,9 +26,12 @@ use crate::clock::Reading;
 use crate::holder::{Holder, Options};
 use crate::table::{Acquire, Claim, Entry, Id, Operation, Refused, Table, Timer, Upkeep};
 
-/// How far the first token of a new record lags behind the store's clock, at most. Starting near the clock keeps tokens growing even if a record
-/// is deleted. The lag keeps the tokens of an old epoch from looking as if data had just been lost.
-const FIRST_TOKEN_LAG: Duration = Duration::from_secs(60);
+/// How far tokens lag behind the store's clock, at most. The lag keeps the tokens of an old epoch from looking as if data had just been lost.
+const TOKEN_LAG: Duration = Duration::from_secs(60);
+/// Until they have that lag, tokens advance this many times more slowly than the clock. That is still faster than operations use them up.
+const TOKEN_SLOWDOWN: u32 = 16;
+/// How much of an overdue lease a client watches before it stores its progress.
+const WATCH_STEP: Duration = Duration::from_millis(250);
 
 /// When a record was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,12 +43,31 @@ pub struct Moment {
     pub store: Duration,
     /// The client's clocks *after* the read.
     pub client: Reading,
+    /// How much later than `store` the store's clock may be.
+    uncertainty: Duration,
+    is_first_epoch: bool,
 }
 
 impl Moment {
     /// Creates a moment from the store's epoch, the store's clock and the client's clocks.
     pub fn new(epoch: Duration, store: Duration, client: Reading) -> Self {
-        Self { epoch, store, client }
+        Self { epoch, store, client, uncertainty: Duration::ZERO, is_first_epoch: false }
+    }
+
+    /// The moment for a client that skips step 1, and begins at `now` with the record that it has stored last. `self` is the moment of its
+    /// last read, which it sent at `sent`. A refusal may then be out of date, and only a successful swap confirms the answer.
+    #[must_use]
+    pub fn extrapolate(self, sent: Reading, now: Reading) -> Self {
+        let (least, most) = (now.slowest_since(self.client), now.fastest_since(sent));
+        let uncertainty = most.saturating_add(most / 1000).saturating_sub(least);
+        Self { store: self.store.saturating_add(least), client: now, uncertainty, ..self }
+    }
+
+    /// Declares that no lease was granted before this epoch, so requests needn't wait for it to age. If that is wrong, a lock can have two
+    /// holders during the first TTL.
+    #[must_use]
+    pub fn in_first_epoch(self) -> Self {
+        Self { is_first_epoch: true, ..self }
     }
 }
 
@@ -92,14 +116,31 @@ impl StoredClaims {
 
     /// Whether a claim's TTL is over by the store's wall clock. That clock may be wrong, so this is no proof.
     pub fn seems_over(&self, id: Id, now: Moment) -> bool {
-        let claim = self.table.get(id).zip(self.notes.get(&id.slot));
-        claim.is_none_or(|(entry, note)| note.renewed_at.saturating_add(entry.term()) <= now.store)
+        self.table.get(id).is_none_or(|entry| self.age(id, now) >= entry.term())
     }
 
-    /// Ends the claims on a lock that [seem over](Self::seems_over). Use this only for a lock whose second holder would do no harm.
+    /// Ends the claims on a lock that [seem over](Self::seems_over). If the store's clock has stepped forward, their holders may still be
+    /// working. Call it after [`Observer::observe`].
     pub fn trust_clock(&mut self, name: &str, now: Moment) {
-        let over = self.table.claims(name).filter(|(id, _)| self.seems_over(*id, now));
-        self.expire(over.map(|(id, _)| id).collect(), now);
+        // The second round ends a lock delay.
+        for _ in 0..2 {
+            let over = self
+                .table
+                .claims(name)
+                .filter(|(id, entry)| now.store.saturating_sub(self.latest_start(*id)) >= entry.term());
+            self.expire(over.map(|(id, _)| id).collect(), now);
+        }
+    }
+
+    /// How long ago a claim's TTL began, by the store's clock.
+    fn age(&self, id: Id, now: Moment) -> Duration {
+        self.notes.get(&id.slot).map_or(Duration::MAX, |note| now.store.saturating_sub(note.renewed_at))
+    }
+
+    /// When a claim's TTL began at the latest, by the store's clock. A doubtful claim may have been renewed in a lost write.
+    fn latest_start(&self, id: Id) -> Duration {
+        let noted = self.notes.get(&id.slot).map(|note| note.renewed_at).unwrap_or_default();
+        if self.is_doubtful(id) { noted.max(self.epoch) } else { noted }
     }
 
     fn claims(&self) -> impl Iterator<Item = (Id, &Entry)> {
@@ -116,8 +157,9 @@ impl StoredClaims {
         self.epoch = now.epoch;
         let waiting = self.claims().filter(|(_, entry)| entry.token().is_none());
         self.expire(waiting.map(|(id, _)| id).collect(), now);
-        for note in self.notes.values_mut() {
+        for (slot, note) in &mut self.notes {
             note.is_doubtful = true;
+            self.table.forget_elapsed(*slot);
         }
     }
 
@@ -125,31 +167,59 @@ impl StoredClaims {
     fn expire(&mut self, ids: Vec<Id>, now: Moment) {
         for id in ids.into_iter().rev() {
             let Some(entry) = self.table.get(id) else { continue };
-            let (term, timer) = (entry.term(), Timer { slot: id.slot, renewed: entry.renewed() });
-            let upkeep = Upkeep::Elapsed { grantor: 0, left: vec![(timer, Duration::ZERO)] };
+            let ended_at = self.latest_start(id).saturating_add(entry.term());
             let (index, mut changed) = (self.next_index(now), Vec::new());
-            self.table.maintain(index, &upkeep, &mut changed);
+            self.table.maintain(index, &elapsed(id, entry, Duration::ZERO), &mut changed);
             // If a lock delay begins here, date it back to when the lease ended by the store's clock.
             changed.retain(|slot| *slot != id.slot);
             if let Some(note) = self.notes.get_mut(&id.slot) {
-                note.renewed_at = note.renewed_at.saturating_add(term).min(now.store);
+                note.renewed_at = ended_at.min(now.store);
             }
             self.note(index, changed, now);
         }
     }
 
     fn next_index(&self, now: Moment) -> u64 {
-        let first = if self.index == 0 { now.store.saturating_sub(FIRST_TOKEN_LAG) } else { Duration::ZERO };
-        let floor = u64::try_from(now.epoch.max(first).as_micros()).unwrap_or(u64::MAX);
-        self.index.max(floor).saturating_add(1)
+        let young = now.epoch + now.store.saturating_sub(now.epoch) / TOKEN_SLOWDOWN;
+        let floor = young.max(now.store.saturating_sub(TOKEN_LAG));
+        self.index.max(u64::try_from(floor.as_micros()).unwrap_or(u64::MAX)).saturating_add(1)
     }
 
     /// Records that the operation at `index` has started the TTLs of the claims in these slots.
     fn note(&mut self, index: u64, changed: Vec<u32>, now: Moment) {
         self.index = index;
-        let note = Note { renewed_at: now.store, is_doubtful: false };
+        let note = Note { renewed_at: now.store.saturating_add(now.uncertainty), is_doubtful: false };
         self.notes.extend(changed.into_iter().map(|slot| (slot, note)));
         self.notes.retain(|slot, _| self.table.entry(*slot).is_some());
+    }
+}
+
+/// Says that a claim has at most this much time left.
+fn elapsed(id: Id, entry: &Entry, left: Duration) -> Upkeep {
+    Upkeep::Elapsed { grantor: 0, left: vec![(Timer { slot: id.slot, renewed: entry.renewed() }, left)] }
+}
+
+/// How soon the owner of a waiting claim must notice its grant.
+fn confirm_timeout(entry: &Entry) -> Duration {
+    (entry.term() / 8).clamp(Duration::from_millis(500), Duration::from_secs(2))
+}
+
+/// A claim that this client has seen unchanged. It has at most `left` from `since` on.
+#[derive(Clone, Copy, Debug)]
+struct Seen {
+    renewed: u64,
+    since: Reading,
+    left: Duration,
+}
+
+impl Seen {
+    /// Returns how much time the claim has left. Another client may have watched it for longer.
+    fn update(&mut self, stored: Duration, now: Reading) -> Duration {
+        let own = self.left.saturating_sub(now.slowest_since(self.since));
+        if stored < own {
+            (self.since, self.left) = (now, stored);
+        }
+        own.min(stored)
     }
 }
 
@@ -158,8 +228,7 @@ impl StoredClaims {
 pub struct Observer {
     /// The current epoch, and since when this client knows it.
     epoch: Option<(Duration, Reading)>,
-    /// The last renewal of each claim, and since when this client knows it.
-    seen: BTreeMap<Id, (u64, Reading)>,
+    seen: BTreeMap<Id, Seen>,
     /// The claims that this client has made or renewed.
     own: BTreeMap<Id, Holder>,
 }
@@ -172,19 +241,57 @@ impl Observer {
             // A claim that looks unchanged may have been renewed in a lost write.
             self.seen.clear();
         }
-        self.seen.retain(|id, seen| record.table.get(*id).is_some_and(|entry| entry.renewed() == seen.0));
-        self.own.retain(|id, _| record.table.get(*id).is_some());
-        let mut over = Vec::new();
-        for (id, entry) in record.claims() {
-            let (_, since) = *self.seen.entry(id).or_insert((entry.renewed(), now.client));
-            if now.client.slowest_since(since) >= entry.term() {
-                over.push(id);
-            }
-        }
         if record.epoch != now.epoch {
             record.enter_epoch(now);
         }
+        self.seen.retain(|id, seen| record.table.get(*id).is_some_and(|it| it.renewed() == seen.renewed));
+        self.own.retain(|id, _| record.table.get(*id).is_some());
+        let (mut over, mut progress) = (Vec::new(), Vec::new());
+        for (id, entry) in record.claims() {
+            let first = Seen { renewed: entry.renewed(), since: now.client, left: entry.left() };
+            let left = self.seen.entry(id).or_insert(first).update(entry.left(), now.client);
+            if left.is_zero() {
+                over.push(id);
+            } else if entry.left() - left >= WATCH_STEP && record.seems_over(id, now) {
+                progress.push(elapsed(id, entry, left));
+            }
+        }
+        for upkeep in progress {
+            record.table.maintain(record.index, &upkeep, &mut Vec::new());
+        }
         record.expire(over, now);
+    }
+
+    /// Ends the claims of other clients that seem to have exited while they waited. Otherwise each of those would get the lock in turn, and
+    /// keep it for a TTL. Call it after [`observe`](Self::observe).
+    ///
+    /// The store's clock decides this, but it ends no lease that is in use, provided that waiters learn of their grant only by renewing
+    /// their claims. A waiter whose claim has ended by mistake asks again, and loses its place.
+    pub fn end_abandoned(&self, record: &mut StoredClaims, now: Moment) {
+        let mut abandoned = Vec::new();
+        for name in record.table.names(None) {
+            // A waiter that is alive would have ended an abandoned grant in time.
+            let mut is_deserted = false;
+            for (id, entry) in record.table.claims(name).filter(|(id, _)| !self.own.contains_key(id)) {
+                let age = record.age(id, now);
+                // The operation that has granted it from the queue is the last one. A lost write may have been later.
+                let is_unconfirmed = entry.token() == Some(entry.renewed())
+                    && id.index() < entry.renewed()
+                    && !record.is_doubtful(id);
+                if is_unconfirmed && age >= confirm_timeout(entry) {
+                    is_deserted |= age >= 2 * confirm_timeout(entry);
+                    abandoned.push(id);
+                } else if entry.token().is_none() && (is_deserted || age >= entry.term()) {
+                    abandoned.push(id);
+                }
+            }
+        }
+        for id in abandoned.into_iter().rev() {
+            let (index, mut changed) = (record.next_index(now), Vec::new());
+            if record.table.apply(index, &Operation::Release(id), &mut changed).is_ok() {
+                record.note(index, changed, now);
+            }
+        }
     }
 
     /// Applies an operation to a record that this client has just [observed](Self::observe). It takes effect once the record is stored.
@@ -252,6 +359,7 @@ impl Observer {
     /// client's clock, in case the store's clock has stepped back.
     fn is_open(&self, wanted: &Acquire, now: Moment) -> bool {
         let known_for = self.epoch.map(|(_, since)| now.client.slowest_since(since)).unwrap_or_default();
-        now.store.saturating_sub(now.epoch).max(known_for) >= wanted.term.saturating_add(wanted.rest)
+        let age = now.store.saturating_sub(now.epoch).max(known_for);
+        now.is_first_epoch || age >= wanted.term.saturating_add(wanted.rest)
     }
 }

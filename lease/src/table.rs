@@ -270,6 +270,13 @@ impl Table {
         self.entries.get(slot)
     }
 
+    /// Forgets what [`Upkeep::Elapsed`] has said about a claim.
+    pub(crate) fn forget_elapsed(&mut self, slot: u32) {
+        if let Some(entry) = self.entries.get_mut(slot) {
+            entry.left = entry.term;
+        }
+    }
+
     /// One more than the highest slot that was ever used.
     pub(crate) fn slots(&self) -> u32 {
         self.entries.end()

@@ -11,10 +11,14 @@ use synod_transport::time::Instant;
 
 use super::{Rule, equal, require};
 
-pub(super) const RULES: [Rule; 4] = [
+pub(super) const RULES: [Rule; 8] = [
     ("the store's clock ends no lease, but makes a request wait for its end", wall_clock),
     ("only a valid holder keeps its claim in a new epoch", survivors),
     ("a new epoch restarts the wait for a lease", lost_renewal),
+    ("short-lived clients end a lease together, and never early", short_lives),
+    ("waiters that have exited block nobody", abandoned),
+    ("a trusted clock ends a lease on time", trusted_clock),
+    ("tokens grow when an old record returns", old_record),
     ("a store that loses writes never has two holders", simulation),
 ];
 
@@ -28,6 +32,7 @@ struct Store {
     /// The wall clock at time zero.
     origin: Duration,
     millis: u64,
+    is_trusted: bool,
 }
 
 /// A compare-and-swap that is under way.
@@ -40,7 +45,8 @@ struct Swap {
 
 impl Store {
     fn new() -> Self {
-        Self { record: StoredClaims::default(), epoch: Duration::ZERO, origin: 1000 * TERM, millis: 0 }
+        let record = StoredClaims::default();
+        Self { record, epoch: Duration::ZERO, origin: 1000 * TERM, millis: 0, is_trusted: false }
     }
 
     fn at(&mut self, seconds: u64) -> &mut Self {
@@ -60,6 +66,10 @@ impl Store {
     fn read(&self, client: &mut Observer, operation: &Operation) -> Swap {
         let mut new = self.record.clone();
         client.observe(&mut new, self.now());
+        client.end_abandoned(&mut new, self.now());
+        if self.is_trusted {
+            new.trust_clock("a", self.now());
+        }
         let answer = client.apply(&mut new, operation, self.now());
         Swap { old: (self.record.clone(), self.epoch), new, sent: self.now().client, answer }
     }
@@ -128,7 +138,99 @@ fn lost_renewal() -> Result<(), String> {
     store.at(8).execute(&mut a, &Operation::Renew(claim.id)).unwrap();
     store.at(9).restart_with(&record);
     equal(store.at(11).execute(&mut b, &try_lock("B")), NOT_YET)?;
-    equal(store.at(12).execute(&mut a, &Operation::Renew(claim.id)), Ok(claim))
+    equal(store.at(12).execute(&mut a, &Operation::Renew(claim.id)), Ok(claim))?;
+    // The store's clock jumps, so B stores that it has watched for 8 s. Then the renewal after that is lost.
+    is_held(store.execute(&mut b, &try_lock("B")))?;
+    store.origin += TERM;
+    equal(store.at(20).execute(&mut b, &try_lock("B")), NOT_YET)?;
+    let record = store.record.clone();
+    store.execute(&mut a, &Operation::Renew(claim.id)).unwrap();
+    store.at(21).restart_with(&record);
+    for now in [21, 24] {
+        equal(store.at(now).execute(&mut b, &try_lock("B")), NOT_YET)?;
+    }
+    equal(store.at(25).execute(&mut a, &Operation::Renew(claim.id)), Ok(claim))
+}
+
+/// Two processes at a time watch the lease for 3 s each.
+fn short_lives() -> Result<(), String> {
+    let mut store = Store::new();
+    store.execute(&mut Observer::default(), &try_lock("A")).unwrap();
+    for start in [100, 200, 300] {
+        let mut clients = <[Observer; 2]>::default();
+        for now in start..=start + 3 {
+            for client in &mut clients {
+                equal(store.at(now).execute(client, &try_lock("B")), NOT_YET)?;
+            }
+        }
+    }
+    let mut last = Observer::default();
+    equal(store.at(400).execute(&mut last, &try_lock("B")), NOT_YET)?;
+    require(store.at(401).execute(&mut last, &try_lock("B")).is_ok(), || "not free".into())
+}
+
+fn abandoned() -> Result<(), String> {
+    let (mut store, [mut a, mut b, mut c]) = (Store::new(), <[Observer; 3]>::default());
+    let queue = |owner| acquire(owner, Mode::Exclusive, true);
+    let first = store.execute(&mut a, &try_lock("A")).unwrap();
+    store.execute(&mut Observer::default(), &queue("exited")).unwrap();
+    let waiting = store.execute(&mut b, &queue("B")).unwrap();
+    store.at(1).execute(&mut a, &Operation::Release(first.id)).unwrap();
+    equal(store.at(2).execute(&mut b, &Operation::Renew(waiting.id)), Ok(waiting))?;
+    let second = store.at(3).execute(&mut b, &Operation::Renew(waiting.id)).unwrap();
+    require(second.token.is_some(), || "the grant of a waiter that has exited lasts".into())?;
+    // A grant that is in use lasts, and so does one whose confirmation is lost.
+    let third = store.at(9).execute(&mut c, &queue("C")).unwrap();
+    equal(third.token, None)?;
+    store.execute(&mut b, &Operation::Release(second.id)).unwrap();
+    let record = store.record.clone();
+    let third = store.execute(&mut c, &Operation::Renew(third.id)).unwrap();
+    store.at(10).restart_with(&record);
+    is_held(store.at(14).execute(&mut a, &try_lock("A")))?;
+    equal(store.at(15).execute(&mut c, &Operation::Renew(third.id)), Ok(third))?;
+    // Nobody has ended the first of these grants in time, so nobody waits behind it.
+    for owner in ["exited", "exited too"] {
+        store.at(20).execute(&mut Observer::default(), &queue(owner)).unwrap();
+    }
+    store.execute(&mut c, &Operation::Release(third.id)).unwrap();
+    require(store.at(23).execute(&mut a, &try_lock("A")).is_ok(), || "not free".into())
+}
+
+fn trusted_clock() -> Result<(), String> {
+    let mut store = Store { is_trusted: true, ..Store::new() };
+    let newcomer = |store: &mut Store| store.execute(&mut Observer::default(), &try_lock("B"));
+    // A's read took 2 s. It then asks without another read, and counts its lease from 5 s.
+    let (mut a, sent, wall) = (Observer::default(), store.now().client, store.now().store);
+    let now =
+        Moment::new(store.epoch, wall, store.at(2).now().client).extrapolate(sent, store.at(5).now().client);
+    let resting = Acquire { rest: TERM, ..Acquire::new("a", "A", TERM) };
+    a.observe(&mut store.record, now);
+    a.apply(&mut store.record, &Operation::Acquire(resting), now).unwrap();
+    let crashed = store.record.clone();
+    is_held(newcomer(store.at(24)))?;
+    store.record = crashed;
+    require(newcomer(store.at(26)).is_ok(), || "not free".into())?;
+    // B may have renewed its lease in a lost write. The TTL of this contender says nothing about that.
+    let record = store.record.clone();
+    store.at(35).restart_with(&record);
+    let brief = Operation::Acquire(Acquire::new("a", "C", TERM / 10));
+    equal(store.at(44).execute(&mut Observer::default(), &brief), NOT_YET)?;
+    require(store.at(45).execute(&mut Observer::default(), &brief).is_ok(), || "not free".into())
+}
+
+fn old_record() -> Result<(), String> {
+    let (mut store, mut last) = (Store::new(), None);
+    store.restart_with(&StoredClaims::default());
+    let first = store.at(10).execute(&mut Observer::default(), &try_lock("A")).unwrap();
+    store.execute(&mut Observer::default(), &Operation::Release(first.id)).unwrap();
+    let backup = store.record.clone();
+    for now in [11, 12, 63, 64, 65, 1000] {
+        store.record = backup.clone();
+        let token = store.at(now).execute(&mut Observer::default(), &try_lock("A")).unwrap().token;
+        require(token > last, || format!("{token:?} follows {last:?}"))?;
+        last = token;
+    }
+    Ok(())
 }
 
 /// Asks for the lock, renews it for a while, and releases it.
@@ -184,6 +286,7 @@ fn simulation() -> Result<(), String> {
     let (mut grants, mut restarts) = (0, 0);
     for seed in 0..40 {
         let (mut rng, mut store, mut workers) = (Rng::new(seed), Store::new(), <[Worker; 3]>::default());
+        store.is_trusted = seed % 2 == 1;
         let (mut kept, mut gate, mut last) = (StoredClaims::default(), Gate::default(), (0, 0));
         for _ in 0..600 {
             store.millis += rng.between(1, 1000);
@@ -198,6 +301,9 @@ fn simulation() -> Result<(), String> {
             for (number, worker) in workers.iter_mut().enumerate() {
                 if rng.below(60) == 0 {
                     worker.paused_until = store.millis + rng.below(25_000);
+                } else if worker.id.is_none() && worker.swap.is_none() && rng.below(8) == 0 {
+                    // Another process takes its place.
+                    worker.observer = Observer::default();
                 } else if worker.paused_until <= store.millis {
                     worker.step(number, &mut store, &mut rng);
                 }

@@ -171,7 +171,7 @@ synod_plant::faults! {
 
     /// Ends a lease that was renewed since the client first saw it.
     MissRenewal = "miss-renewal" breaks "a store that loses writes never has two holders"
-        edit("cas::observe", "entry.renewed() == seen.0", "entry.renewed() >= seen.0");
+        edit("cas::observe", "it.renewed() == seen.renewed", "it.renewed() >= seen.renewed");
 
     /// Grants locks at once after the store has lost writes.
     NoQuarantine = "no-quarantine" breaks "a store that loses writes never has two holders"
@@ -179,7 +179,39 @@ synod_plant::faults! {
 
     /// Continues the tokens of the record that is left.
     NoFloor = "no-floor" breaks "a store that loses writes never has two holders"
-        edit("cas::next_index", "now.epoch.max(first)", "Duration::ZERO");
+        edit("cas::next_index", "young.max(now.store.saturating_sub(TOKEN_LAG))", "young.min(Duration::ZERO)");
+
+    /// Raises tokens only when an epoch begins, or when it is a minute old.
+    EpochFloor = "epoch-floor" breaks "tokens grow when an old record returns"
+        edit("cas::next_index", "young.max(", "young.min(now.epoch).max(");
+
+    /// Keeps in memory how long a lease has been watched.
+    WatchAlone = "watch-alone" breaks "short-lived clients end a lease together, and never early"
+        edit("cas::observe", "entry.left() - left >= WATCH_STEP", "entry.left() - left >= WATCH_STEP * 1000");
+
+    /// Adds up the times of clients that have watched at once.
+    CountTwice = "count-twice" breaks "short-lived clients end a lease together, and never early"
+        edit("cas::update", "own.min(stored)", "stored.saturating_sub(self.left - own.min(self.left))");
+
+    /// Continues a watch although a renewal may have been lost.
+    KeepElapsed = "keep-elapsed" breaks "a new epoch restarts the wait for a lease"
+        edit("table::forget_elapsed", "entry.term", "entry.left");
+
+    /// Takes the grant of a waiter for abandoned although it is in use.
+    AbandonConfirmed = "abandon-confirmed" breaks "waiters that have exited block nobody"
+        edit("cas::end_abandoned", "entry.token() == Some(entry.renewed())", "entry.token().is_some()");
+
+    /// Takes a grant for unused although its confirmation may have been lost.
+    AbandonDoubtful = "abandon-doubtful" breaks "waiters that have exited block nobody"
+        edit("cas::end_abandoned", "record.is_doubtful(id)", "false");
+
+    /// Believes the time of the last renewal although a later one may have been lost.
+    TrustLostRenewal = "trust-lost-renewal" breaks "a trusted clock ends a lease on time"
+        edit("cas::latest_start", "noted.max(self.epoch)", "noted");
+
+    /// Ignores how long the last read took.
+    ExactGuess = "exact-guess" breaks "a trusted clock ends a lease on time"
+        edit("cas::note", "now.uncertainty", "now.uncertainty * 0");
 
     /// Renews a claim that a lost write has ended.
     ReviveClaim = "revive-claim" breaks "only a valid holder keeps its claim in a new epoch"
