@@ -141,8 +141,8 @@ impl Locks {
     }
 
     /// Waits for a lock, does some work, and releases the lock. If the lease is lost meanwhile, the work is cancelled at its next
-    /// `.await`. The lock is never released before the work has ended. Tasks that the work has spawned go on: give them a clone of [`Held`],
-    /// which reports the lock as lost once it's released.
+    /// `.await`. Work that ends only after its lease, because it blocks, gives [`LockError::Lost`] too. The lock is never released before
+    /// the work has ended. Tasks that the work has spawned go on: give them a clone of [`Held`], which reports the lock as lost once it's released.
     ///
     /// ```no_run
     /// # async fn next() -> Option<u64> { None }
@@ -168,7 +168,8 @@ impl Locks {
         let done = tokio::select! {
             biased;
             () = lock.held.lost() => Err(LockError::Lost),
-            done = work(lock.held.clone()) => Ok(done),
+            // Work that blocks the runtime blocks the heartbeat and the branch above too.
+            done = work(lock.held.clone()) => if lock.left().is_zero() { Err(LockError::Lost) } else { Ok(done) },
         };
         if done.is_ok() {
             lock.release().await;
@@ -184,7 +185,8 @@ impl Locks {
         self.request(self.wanted(name)?).await
     }
 
-    /// Takes a lock if it's free. Without a cluster, this can wait for one TTL, to make sure that the lease of a crashed holder is over.
+    /// Takes a lock if it's free. Without a cluster, this can wait for one TTL, to make sure that the lease of a crashed holder is over;
+    /// `trust_server_clock` avoids that.
     ///
     /// # Errors
     /// [`Refused::Held`] if somebody has it. For other errors, see [`LockError`].
@@ -214,7 +216,7 @@ impl Locks {
         }
     }
 
-    /// The current holders of a lock. A holder that has crashed is listed until its lease is over.
+    /// The current holders of a lock. A holder that has crashed is listed until its lease is over, in a database by the server's clock.
     ///
     /// # Errors
     /// If nobody answers.

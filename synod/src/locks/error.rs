@@ -11,8 +11,8 @@ pub enum LockError {
     /// or a recovery.
     #[error("nobody can grant locks at the moment: {0}")]
     Unavailable(String),
-    /// The lease ended too early, because nobody could renew it. The work was stopped.
-    #[error("the lock was lost, and the work was stopped")]
+    /// The lease ended before the work did, because nobody could renew it. The work was cancelled, or has blocked until after that.
+    #[error("the lock was lost before the work had ended")]
     Lost,
     /// A saved value can't be read, because a newer version or another program wrote it. It is unchanged.
     #[error("{0} can't be read: a newer version or another program wrote it")]
