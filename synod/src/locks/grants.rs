@@ -1,6 +1,7 @@
 //! What the client of locks needs from whoever grants them.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -63,6 +64,11 @@ pub(crate) trait Grants: Send + Sync {
     /// Keeps a holder from renewing its lease.
     async fn revoke(&self, holder: &LockHolder) -> Answer {
         self.ask("", Operation::Revoke(holder.id)).await
+    }
+    /// The same locks, with or without trust in a database's clock. `None` if there is no database.
+    #[cfg_attr(not(any(feature = "idgen", feature = "lock-store")), allow(dead_code, reason = "no caller"))]
+    fn trusting(&self, _is_trusted: bool) -> Option<Arc<dyn Grants>> {
+        None
     }
     /// Who has a lock.
     async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError>;

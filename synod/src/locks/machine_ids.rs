@@ -121,6 +121,8 @@ pub(super) async fn claim_number<L: Layout>(
     let mut locks = locks.clone().on_overrun(|_| {});
     // Only a window up to `MAX_WINDOW` is exempt from a suspension. With a longer one, only the lease separates the ids from those of a lost cluster.
     locks.is_exempt = wanted <= Position::at(System.wall() + MAX_WINDOW);
+    // That lease must then be waited for, even in a database that looks new.
+    locks.grants = locks.grants.trusting(false).filter(|_| !locks.is_exempt).unwrap_or(locks.grants);
     // Processes that start together begin at different numbers.
     let (asked, count) = (Instant::now(), 1 << L::NODE_BITS);
     let first =
@@ -170,7 +172,7 @@ async fn start<L: Layout>(
 /// doesn't know those ceilings. But its log began at the time of the restore in microseconds, so every token is at least that time. The same
 /// holds for an epoch of a database.
 ///
-/// An index grows more slowly than the time, so this waits only just after a restore. In a cluster that was never restored, tokens are times in 1970.
+/// An index grows more slowly than the time, or lags a minute behind it, so this waits only just after a restore. In a cluster that was never restored, tokens are times in 1970.
 async fn outwait_lost_cluster<L: Layout>(locks: &Locks, token: u64) -> Position<L> {
     let lost_at = Duration::from_micros(token);
     let mut end = lost_at + LOST_CEILINGS;

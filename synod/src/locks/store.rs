@@ -3,20 +3,22 @@
 #![doc = include_str!("store/guarantees.md")]
 
 mod conformance;
-#[cfg(any(feature = "postgres", feature = "redis"))]
+#[cfg(any(feature = "postgres", feature = "redis", feature = "sqlx-postgres"))]
 mod connection;
 mod contents;
 mod interface;
-#[cfg(feature = "postgres")]
+mod limits;
+#[cfg(any(feature = "postgres", feature = "sqlx-postgres"))]
 mod postgres;
 mod queues;
 #[cfg(feature = "redis")]
 mod redis;
+mod shard;
 mod shards;
 
 pub use conformance::conformance;
 pub use interface::{LockStore, Stored};
-#[cfg(feature = "postgres")]
-pub use postgres::Postgres;
+#[cfg(any(feature = "postgres", feature = "sqlx-postgres"))]
+pub use postgres::{Postgres, PostgresBuilder};
 #[cfg(feature = "redis")]
-pub use redis::Redis;
+pub use redis::{Redis, RedisBuilder};

@@ -1,9 +1,12 @@
-//! The locks that release 2078c7b4 has stored, and its signatures. The dumps are among the fixtures of `synod`.
+//! The locks that release 2078c7b4 has stored, its clients, and its signatures. The dumps are among the fixtures of `synod`.
 
+use std::process::Command;
 use std::time::Duration;
 
 use synod::LockError;
 use synod::lock_store::{Postgres, Redis};
+use synod_kit::{Piped, TIMEOUT, output};
+use tokio::task::block_in_place;
 use tokio_postgres::Socket;
 use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
 
@@ -27,6 +30,44 @@ pub(crate) async fn stored_locks_continue(kind: Kind) {
         // However old the dump is, a contender must wait for the holder's TTL of ten minutes.
         tokio::time::timeout(TTL, locks.lock(name)).await.unwrap_err();
     }
+}
+
+pub(crate) async fn clients_of_the_release_exclude_ours(kind: Kind) {
+    let server = Server::new(kind, &[]).await;
+    let build = concat!(env!("CARGO_MANIFEST_DIR"), "/release/build.sh");
+    let program = block_in_place(|| output(&mut Command::new(build))).unwrap();
+    let mut old = Piped::start(Command::new(program.trim()).arg(kind.url(server.address))).unwrap();
+    let mut ask = |command: &str| {
+        old.send(command).unwrap();
+        block_in_place(|| old.receive(TIMEOUT)).unwrap()
+    };
+    let new = kind.locks(server.address, 2 * TTL).await;
+    let mut last = 0;
+    let mut grows = |token: u64| assert!(token > std::mem::replace(&mut last, token));
+    for new in [new.clone(), new.clone().trust_server_clock()] {
+        grows(ask("lock").parse().unwrap());
+        assert!(matches!(new.try_lock("a").await, Err(LockError::Refused(_))));
+        // The waiter sees the renewals of the other release, for longer than the TTL.
+        let mut waiter = tokio::spawn(async move { new.lock("a").await.unwrap() });
+        tokio::time::timeout(3 * TTL, &mut waiter).await.unwrap_err();
+        assert_eq!(ask("release"), "released");
+        let lock = waiter.await.unwrap();
+        grows(lock.token());
+        assert_eq!(lock.saved().await.unwrap().unwrap(), b"old");
+        assert_eq!(ask("try_lock"), "refused");
+        // The other release gets the lock from the queue, but only once it is released.
+        let holder = tokio::spawn(async move {
+            tokio::time::sleep(3 * TTL).await;
+            lock.renew().await.unwrap();
+            lock.release().await;
+        });
+        grows(ask("lock").parse().unwrap());
+        holder.await.unwrap();
+        assert_eq!(ask("release"), "released");
+    }
+    grows(ask("lock").parse().unwrap());
+    old.process.kill().unwrap();
+    grows(new.lock("a").await.unwrap().token());
 }
 
 async fn load(server: &Server, dump: &str) {

@@ -3,13 +3,18 @@
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
 mod compat;
+mod copies;
+mod crashes;
 mod faults;
 mod judge;
 mod memory;
+mod options;
+mod outages;
 mod proxy;
 mod recipes;
 mod server;
 mod settings;
+mod sizes;
 
 /// Makes two tests of each of these functions, which take the kind of server.
 macro_rules! on_both {
@@ -32,10 +37,17 @@ macro_rules! on_both {
 
 on_both! {
     compat::stored_locks_continue,
+    compat::clients_of_the_release_exclude_ours,
+    options::a_trusted_clock_spares_the_wait,
+    options::a_trusted_clock_waits_after_a_known_loss,
     recipes::the_store_conforms,
     recipes::locks_work_as_on_a_node,
     recipes::snowflakes_stay_unique,
     recipes::snowflakes_begin_above_a_lost_ceiling,
+    sizes::a_full_lock_leaves_room_for_others,
+    copies::tokens_grow_when_old_values_return,
+    crashes::a_cron_job_runs_again_after_a_crash,
+    crashes::work_that_blocks_beyond_its_lease_is_lost,
     faults::a_paused_holder_is_fenced,
     faults::a_holder_that_is_cut_off_stops_first,
     faults::a_holder_outlasts_a_durable_restart,

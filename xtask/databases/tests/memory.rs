@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod::lease::table::{MAX_ITEM, MAX_ITEMS, Refused};
+use synod::lease::table::{MAX_ITEM, Refused};
 use synod::lock_store::{LockStore, Stored, conformance};
 use synod::{LockError, Locks};
+
+use crate::sizes::{colliding, fill};
 
 const NOW: Duration = Duration::from_secs(1_800_000_000);
 const LONG: Duration = Duration::from_secs(600);
@@ -28,13 +30,15 @@ type ValuesAndEpoch = (BTreeMap<u8, Vec<u8>>, Duration);
 struct Memory {
     state: Arc<Mutex<ValuesAndEpoch>>,
     fault: Option<Fault>,
+    /// How long after `NOW` this client reads.
+    later: Duration,
 }
 
 #[async_trait::async_trait]
 impl LockStore for Memory {
     async fn read(&self, key: u8) -> Result<Stored, LockError> {
         let (values, epoch) = &*self.state.lock().unwrap();
-        Ok(Stored::new(values.get(&key).cloned(), *epoch, NOW))
+        Ok(Stored::new(values.get(&key).cloned(), *epoch, NOW + self.later))
     }
 
     async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError> {
@@ -100,19 +104,42 @@ async fn version_1_is_read_and_any_damage_is_refused() {
 
 #[tokio::test]
 async fn a_full_value_refuses_additions_but_not_renewals() {
-    let (locks, mut held) = (Locks::on(Memory::default()).with_ttl(LONG).shared(), Vec::new());
-    let refused = 'full: loop {
-        held.push(locks.lock("a").await.unwrap());
-        for item in 0..MAX_ITEMS / 2 {
-            if let Err(refused) = held.last().unwrap().attach(&item.to_string(), Some(&[0; MAX_ITEM])).await {
-                break 'full refused;
-            }
-        }
-    };
+    let (mut held, refused) = fill(&Locks::on(Memory::default()).with_ttl(LONG), "a").await;
     assert!(matches!(refused, LockError::Refused(Refused::Limit { limit: 262_144, .. })), "{refused}");
     held[0].renew().await.unwrap();
     held.remove(0).release().await;
     held[0].save(&[0; MAX_ITEM]).await.unwrap();
+}
+
+#[tokio::test]
+async fn saved_values_never_block_a_claim() {
+    let store = Memory::default();
+    let (locks, mut names) = (Locks::on(store.clone()).with_ttl(LONG), colliding());
+    let (_full, _) = fill(&locks, &names.next().unwrap()).await;
+    let mut saved = 0;
+    while locks.try_lock(&names.next().unwrap()).await.unwrap().save(&[0; MAX_ITEM]).await.is_ok() {
+        saved += 1;
+    }
+    assert!(saved > 0, "one lock has taken all the room");
+    let mut held = Vec::new();
+    for name in names.take(20) {
+        held.push(locks.try_lock(&name).await.unwrap());
+    }
+    // The conformance suite demands no more than this of a store.
+    assert!(store.state.lock().unwrap().0[&0].len() <= 256 * 1100);
+}
+
+#[tokio::test]
+async fn only_a_trusted_clock_ends_a_lease_at_once() {
+    let store = Memory::default();
+    let crashed = Locks::on(store.clone()).with_ttl(LONG).with_lock_delay(LONG).lock("a").await.unwrap();
+    let after = |later| Locks::on(Memory { later, ..store.clone() });
+    let moment = Duration::from_millis(100);
+    tokio::time::timeout(moment, after(3 * LONG).try_lock("a")).await.unwrap_err();
+    let early = after(LONG / 2).trust_server_clock().try_lock("a").await;
+    assert!(matches!(early, Err(LockError::Refused(Refused::Held { .. }))), "{early:?}");
+    let next = crate::judge::soon(after(3 * LONG).trust_server_clock().try_lock("a")).await.unwrap();
+    assert!(next.token() > crashed.token());
 }
 
 #[tokio::test]

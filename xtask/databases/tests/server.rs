@@ -11,6 +11,7 @@ use synod::lock_store::{LockStore, Postgres, Redis};
 use synod::{LockError, Locks};
 use synod_kit::{Process, TIMEOUT, output};
 use tempfile::TempDir;
+use tokio_postgres::SimpleQueryMessage;
 
 use crate::judge::WAIT;
 
@@ -161,13 +162,25 @@ impl Server {
             self.redis(command).unwrap();
             return;
         }
+        self.client().await.batch_execute(sql).await.unwrap();
+    }
+
+    /// The first value that a query returns, as text.
+    pub(crate) async fn value(&self, sql: &str) -> String {
+        match &self.client().await.simple_query(sql).await.unwrap()[1] {
+            SimpleQueryMessage::Row(row) => row.get(0).unwrap().to_owned(),
+            _ => panic!("{sql} returns no row"),
+        }
+    }
+
+    pub(crate) async fn client(&self) -> tokio_postgres::Client {
         let url = self.kind.url(self.address);
         let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
         tokio::spawn(connection);
-        client.batch_execute(sql).await.unwrap();
+        client
     }
 
-    fn redis(&self, command: &str) -> redis::RedisResult<String> {
+    pub(crate) fn redis(&self, command: &str) -> redis::RedisResult<String> {
         let mut connection = redis::Client::open(self.kind.url(self.address))?.get_connection()?;
         redis::Cmd::new().arg(Vec::from_iter(command.split(' '))).query(&mut connection)
     }

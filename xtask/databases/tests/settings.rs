@@ -70,6 +70,68 @@ async fn redis_needs_only_the_documented_commands() {
     assert!(matches!(&wrong, LockError::Unusable(why) if !why.contains("hunter2")), "{wrong}");
 }
 
+fn assert_names<T: std::fmt::Debug>(refused: Result<T, LockError>, remedy: &str) {
+    assert!(
+        matches!(&refused, Err(LockError::Unusable(why)) if why.contains(remedy)),
+        "{remedy}: {refused:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_wrong_configuration_of_redis_is_permanent() {
+    let server = soon(Server::new(Kind::Redis, &[])).await;
+    server.execute("", "ACL SETUSER safe on >secret ~* +@all -@dangerous").await;
+    server.execute("", "ACL SETUSER prefixed on >secret ~app:* +@all").await;
+    server.execute("", "ACL SETUSER plain on >secret ~* +@all -@scripting").await;
+    for (user, path, remedy) in [
+        ("safe:secret@", "", "+info"),
+        ("prefixed:secret@", "", "~synod:locks"),
+        ("plain:secret@", "", "+evalsha"),
+        (":needless@", "", "password"),
+        ("", "/16", "DB index"),
+    ] {
+        assert_names(Redis::connect(&format!("redis://{user}{}{path}", server.address)).await, remedy);
+    }
+    for (command, remedy) in [("INFO", "INFO"), ("EVALSHA", "Sentinel")] {
+        let server = soon(Server::new(Kind::Redis, &["--rename-command", command, ""])).await;
+        assert_names(Redis::connect(&server.kind.url(server.address)).await, remedy);
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_configuration_of_postgres_is_permanent() {
+    let server = soon(Server::new(Kind::Postgres, &[])).await;
+    let url = server.kind.url(server.address);
+    for (option, remedy) in [
+        ("sslmode=require", "connect_with_tls"),
+        ("pgbouncer=true", "`pgbouncer`"),
+        ("options=-cnonsense%3D1", "nonsense"),
+    ] {
+        assert_names(Postgres::connect(&format!("{url}?{option}")).await, remedy);
+    }
+    assert_names(Postgres::connect("postgres:///app").await, "host");
+    server.execute("create table synod_locks (name text primary key)", "").await;
+    assert_names(Postgres::connect(&url).await, "does not exist");
+}
+
+#[tokio::test]
+async fn roles_with_their_own_schemas_get_no_second_set_of_tables() {
+    let server = soon(Server::new(Kind::Postgres, &[])).await;
+    server
+        .execute(
+            "create user a; create user b; create schema authorization a; create schema authorization b",
+            "",
+        )
+        .await;
+    let url = |user: &str| server.kind.url(server.address).replace("synod@", &format!("{user}@"));
+    Postgres::connect(&url("a")).await.unwrap();
+    assert_names(Postgres::connect(&url("b")).await, "a.synod_locks");
+    assert_names(Postgres::connect(&url("synod")).await, "a.synod_locks");
+    // A search path that names a schema asks for a set of its own, and a set that exists stays in use.
+    Postgres::connect(&format!("{}?options=-csearch_path%3Db", url("b"))).await.unwrap();
+    Postgres::connect(&url("b")).await.unwrap();
+}
+
 #[tokio::test]
 async fn postgres_skips_a_host_that_is_silent() {
     let server = soon(Server::new(Kind::Postgres, &[])).await;

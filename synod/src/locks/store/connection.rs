@@ -1,8 +1,8 @@
-//! One connection that all calls share, and that is replaced after a failure.
+//! What the stores in PostgreSQL and Redis share: above all one connection for all calls, which is replaced after a failure.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -10,13 +10,17 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::shards::in_time;
+use super::interface::Stored;
 use crate::locks::error::LockError;
 
-type Connect<C> = dyn Fn() -> BoxFuture<'static, Result<C, LockError>> + Send + Sync;
+/// See [`LockStore::capacity`](super::LockStore::capacity). Each operation rewrites a whole value, so more would be slow.
+pub(super) const CAPACITY: usize = 1 << 20;
+
+/// Opens a connection, or gives up after its own timeout.
+pub(super) type Connect<C> = Box<dyn Fn() -> BoxFuture<'static, Result<C, LockError>> + Send + Sync>;
 
 pub(super) struct Reconnecting<C> {
-    connect: Box<Connect<C>>,
+    connect: Connect<C>,
     state: Mutex<State<C>>,
 }
 
@@ -43,7 +47,7 @@ pub(super) struct Call<C> {
 }
 
 impl<C: Send + 'static> Reconnecting<C> {
-    pub(super) fn new(connect: Box<Connect<C>>) -> Self {
+    pub(super) fn new(connect: Connect<C>) -> Self {
         Self { connect, state: Mutex::new(State::Closed) }
     }
 
@@ -55,8 +59,7 @@ impl<C: Send + 'static> Reconnecting<C> {
                     return Ok(Call { connection: Arc::clone(connection), begun: Some(Instant::now()) });
                 }
                 State::Open(_) | State::Closed => {
-                    *state =
-                        State::Connecting(AbortOnDropHandle::new(tokio::spawn(in_time((self.connect)()))));
+                    *state = State::Connecting(AbortOnDropHandle::new(tokio::spawn((self.connect)())));
                 }
                 State::Connecting(task) => {
                     let connected = task.await;
@@ -69,6 +72,13 @@ impl<C: Send + 'static> Reconnecting<C> {
                     }));
                 }
             }
+        }
+    }
+
+    /// Makes the next call use a new connection.
+    pub(super) async fn close(&self) {
+        if let State::Open(connection) = &*self.state.lock().await {
+            connection.is_broken.store(true, Ordering::Relaxed);
         }
     }
 }
@@ -93,6 +103,17 @@ impl<C> Drop for Call<C> {
             }
             Some(_) => {}
         }
+    }
+}
+
+/// The first epoch that this client has seen. A server that is empty in a later one has lost its data.
+#[derive(Default)]
+pub(super) struct FirstEpoch(OnceLock<Duration>);
+
+impl FirstEpoch {
+    pub(super) fn mark(&self, stored: Stored, is_first_of_server: bool) -> Stored {
+        let is_first_of_client = *self.0.get_or_init(|| stored.epoch) == stored.epoch;
+        Stored { looks_new: is_first_of_server && is_first_of_client, ..stored }
     }
 }
 

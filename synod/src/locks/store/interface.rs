@@ -3,8 +3,15 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use synod_lease::cas::Moment;
+use tokio::time::timeout;
 
+use super::limits::LOCK_SIZE;
+use crate::base::clock;
 use crate::locks::error::LockError;
+
+/// How long a call to the store may take. Clients retry for ten seconds, which leaves time for an attempt on a new connection.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// 256 values of up to about 256 KiB each, with linearizable reads and compare-and-swap. Pass it to [`Locks::on`](crate::Locks::on),
 /// and test it with [`conformance`](super::conformance). Implementations need the attribute `#[async_trait::async_trait]`.
@@ -19,11 +26,18 @@ pub trait LockStore: Send + Sync + 'static {
     /// If the store doesn't answer, or is unsafe.
     async fn read(&self, key: u8) -> Result<Stored, LockError>;
 
-    /// Atomically sets the value if the key's value and the store's epoch are still those of `read`. Returns whether it did.
+    /// Atomically sets the value if the key's value and the store's epoch are still those of `read`. Returns whether it did. `read` may
+    /// also be an earlier read with the value that this client has set since.
     ///
     /// # Errors
     /// If the store doesn't answer, or is unsafe. The value may have been set, or may still be.
     async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError>;
+
+    /// How many bytes of items and saved values the locks of one key may store together. Their claims can make the value a tenth larger.
+    /// The default is 256 KiB, which is also the limit of a single lock.
+    fn capacity(&self) -> usize {
+        LOCK_SIZE
+    }
 }
 
 /// The result of a read.
@@ -36,12 +50,24 @@ pub struct Stored {
     pub epoch: Duration,
     /// The store's wall clock, as the time since 1970.
     pub now: Duration,
+    /// Whether neither the store nor this client knows of an earlier epoch.
+    pub(super) looks_new: bool,
 }
 
 impl Stored {
     /// `epoch` is the time since which the store has lost no acknowledged write, by the same clock as `now`. All clients must see the same
     /// epoch. A store that never loses writes passes zero. A store without a clock passes the client's time as `now`.
     pub fn new(value: Option<Vec<u8>>, epoch: Duration, now: Duration) -> Self {
-        Self { value, epoch, now }
+        Self { value, epoch, now, looks_new: false }
     }
+
+    /// The moment of this read, which has just ended.
+    pub(super) fn moment(&self) -> Moment {
+        Moment::new(self.epoch, self.now, clock::read())
+    }
+}
+
+pub(super) async fn in_time<T>(call: impl Future<Output = Result<T, LockError>>) -> Result<T, LockError> {
+    let late = |_| LockError::Unavailable(format!("the database has not answered for {TIMEOUT:?}"));
+    timeout(TIMEOUT, call).await.map_err(late)?
 }

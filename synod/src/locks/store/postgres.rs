@@ -1,65 +1,80 @@
 //! Locks in two tables of PostgreSQL.
 
+#[cfg(feature = "postgres")]
+mod hosts;
+#[cfg(feature = "postgres")]
+mod native;
+#[cfg(feature = "sqlx-postgres")]
+mod pool;
+mod session;
+mod statements;
+
 use std::fmt;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio_postgres::error::SqlState;
-use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
-use tokio_postgres::types::Type;
-use tokio_postgres::{Client, Config, Error, NoTls, Socket};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::time::Instant;
+#[cfg(feature = "postgres")]
+use tokio_postgres::{
+    NoTls, Socket,
+    tls::{MakeTlsConnect, TlsConnect},
+};
 
-use super::connection::{Reconnecting, describe, from_micros, to_micros};
-use super::interface::{LockStore, Stored};
-use super::shards::in_time;
+use super::connection::{CAPACITY, Connect, FirstEpoch, Reconnecting};
+use super::interface::{LockStore, Stored, in_time};
 use crate::locks::error::LockError;
+use session::{Failure, LOCK_NOT_AVAILABLE, Row, Session, UNDEFINED_TABLE};
+use statements::{Found, Statements};
 
-/// Creates the tables under an advisory lock, because `if not exists` alone fails if two clients create a table at the same time.
-const CREATE: &str = "
-    select pg_advisory_xact_lock(hashtext('synod_locks'));
-    create table if not exists synod_locks (key smallint primary key, value bytea not null);
-    create table if not exists synod_lock_epochs (server text primary key, began bigint not null);";
+/// How long tables that have vanished must be missing before they are created again. A restore drops them first, and fails if they reappear.
+const RESTORE_PAUSE: Duration = Duration::from_secs(5);
 
-/// Identifies the server for its epoch. The value changes with each restart, and so with each failover, and when the table is truncated or replaced.
-const SERVER: &str =
-    "extract(epoch from pg_postmaster_start_time()) || '/' || pg_relation_filenode('synod_locks')";
+/// A [`LockStore`] in PostgreSQL 12 or later. It uses one connection, reconnects by itself, and keeps no state in its session. While the server
+/// hangs, it leaves at most two more backends behind.
+pub struct Postgres {
+    connection: Reconnecting<Box<dyn Session>>,
+    statements: Statements,
+    first_epoch: FirstEpoch,
+    /// From when on missing tables are created. `None` while they exist.
+    create_at: Mutex<Option<Instant>>,
+}
 
-/// The time in microseconds. An epoch begins with its first request: even a server that has been up for long may just have replaced another.
-const NOW: &str = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
-
-/// The default connect timeout for each host. Without one, a silent host would keep the client from trying the next.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Replaces the error of the URL parser, which can quote the URL with its password.
-const BAD_URL: &str = "the URL must look like `postgres://user:password@host:5432/database`, with special characters percent-encoded, \
-    and have only options that tokio-postgres knows; `sslrootcert` and `sslmode=verify-full` are not among them";
-
-/// Overrides `synchronous_commit = off` for this transaction. After a backend crash, the server recovers within the same epoch, so no
-/// acknowledged write may be lost.
-const DURABLY: &str = "case current_setting('synchronous_commit') when 'off' then set_config('synchronous_commit', 'on', true) = 'on' else true end";
-
-/// A [`LockStore`] in PostgreSQL 12 or later. It uses one connection, reconnects by itself, and keeps no state in its session.
-pub struct Postgres(Reconnecting<Session>);
-
-struct Session {
-    client: Client,
-    _driver: AbortOnDropHandle<()>,
+/// The options of a [`Postgres`].
+///
+/// ```no_run
+/// # #[cfg(feature = "postgres")]
+/// # async fn example(url: &str) -> Result<(), synod::LockError> {
+/// let store = synod::lock_store::Postgres::builder().table("shared.locks").connect(url).await?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct PostgresBuilder {
+    table: Option<String>,
+    allows_fsync_off: bool,
 }
 
 impl Postgres {
+    /// Begins with the default options.
+    pub fn builder() -> PostgresBuilder {
+        PostgresBuilder::default()
+    }
+
     /// Connects without TLS, to a URL such as `postgres://app@localhost/app`. It creates its two tables if they are missing.
     ///
-    /// To follow a failover, list all servers: `postgres://app@one,two/app?target_session_attrs=read-write`.
+    /// To follow a failover, list all servers: `postgres://app@one,two/app`. The next one is tried if a server fails, is a standby, or is
+    /// silent for two seconds.
     ///
     /// # Errors
     /// If the server can't be reached, is a standby, or has unsafe settings.
+    #[cfg(feature = "postgres")]
     pub async fn connect(url: &str) -> Result<Self, LockError> {
-        Self::connect_with_tls(url, NoTls).await
+        Self::builder().connect(url).await
     }
 
-    /// Like [`connect`](Self::connect), with a connector for `tokio-postgres` 0.7, such as that of `tokio-postgres-rustls`. Put
-    /// `sslmode=require` into the URL, or a server without TLS is accepted too. The connector verifies the certificate, so the URL has no options for that:
+    /// Like [`connect`](Self::connect), with a connector for `tokio-postgres` 0.7, such as that of `tokio-postgres-rustls`. As in `psql`, a
+    /// server without TLS is accepted unless the URL has `sslmode=require`. The connector verifies the certificate, so the URL has no options for that:
     ///
     /// ```text
     /// let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
@@ -68,27 +83,117 @@ impl Postgres {
     ///
     /// # Errors
     /// See [`connect`](Self::connect).
+    #[cfg(feature = "postgres")]
     pub async fn connect_with_tls<T>(url: &str, tls: T) -> Result<Self, LockError>
     where
         T: MakeTlsConnect<Socket, Stream: Send, TlsConnect: Send> + Clone + Send + Sync + 'static,
         <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
     {
-        let mut config: Config = url.parse().map_err(|_| LockError::Unusable(BAD_URL.to_owned()))?;
-        if config.get_connect_timeout().is_none() {
-            config.connect_timeout(CONNECT_TIMEOUT);
+        Self::builder().connect_with_tls(url, tls).await
+    }
+
+    /// Connects through a pool of sqlx 0.9, with its TLS, credentials and `after_connect`. It needs the feature `sqlx-postgres`.
+    ///
+    /// The store takes its connection out of the pool, which may open another one in its place. So work that occupies the whole pool doesn't
+    /// keep leases from being renewed.
+    ///
+    /// # Errors
+    /// If the server can't be reached, is a standby, or has unsafe settings.
+    #[cfg(feature = "sqlx-postgres")]
+    pub async fn connect_with_pool(pool: &sqlx::PgPool) -> Result<Self, LockError> {
+        Self::builder().connect_with_pool(pool).await
+    }
+
+    async fn query(&self, sql: String) -> Result<Row, Failure> {
+        let call = self.connection.call().await?;
+        let row = call.client().query(sql).await;
+        if row
+            .as_ref()
+            .err()
+            .is_none_or(|failure| failure.is(LOCK_NOT_AVAILABLE) || failure.is(UNDEFINED_TABLE))
+        {
+            call.succeeded();
         }
-        let store = Self(Reconnecting::new(Box::new(move || {
-            let (config, tls) = (config.clone(), tls.clone());
-            Box::pin(async move {
-                let (client, connection) = config.connect(tls).await.map_err(|error| failure(&error))?;
-                let driver = tokio::spawn(async move {
-                    if let Err(error) = connection.await {
-                        tracing::debug!("{}", describe("PostgreSQL", &error));
-                    }
-                });
-                Ok(Session { client, _driver: AbortOnDropHandle::new(driver) })
-            })
-        })));
+        row
+    }
+
+    async fn find(&self, key: u8) -> Result<Found, LockError> {
+        let mut row = self.query(self.statements.read(key)).await;
+        if row.as_ref().is_err_and(|failure| failure.is(UNDEFINED_TABLE)) && self.may_create() {
+            self.query(self.statements.create()).await?;
+            row = self.query(self.statements.read(key)).await;
+        }
+        let found = self.statements.decode(row?);
+        *self.create_at.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        if found.is_err() {
+            // A new connection may lead to the new primary.
+            self.connection.close().await;
+        }
+        found
+    }
+
+    fn may_create(&self) -> bool {
+        let mut create_at = self.create_at.lock().unwrap_or_else(PoisonError::into_inner);
+        *create_at.get_or_insert_with(|| Instant::now() + RESTORE_PAUSE) <= Instant::now()
+    }
+}
+
+impl PostgresBuilder {
+    /// Names the table of the locks, as `name` or `schema.name`. Both parts are taken as they are, with their case. The epochs are in
+    /// `name_epochs` next to it. Default: `synod_locks` and `synod_lock_epochs`, wherever the `search_path` finds them.
+    ///
+    /// Only clients of the same table exclude each other.
+    pub fn table(mut self, name: impl Into<String>) -> Self {
+        self.table = Some(name.into());
+        self
+    }
+
+    /// Accepts a server with `fsync = off`, such as one for tests. A power failure can corrupt its locks.
+    pub fn allow_fsync_off(mut self) -> Self {
+        self.allows_fsync_off = true;
+        self
+    }
+
+    /// Like [`Postgres::connect`].
+    ///
+    /// # Errors
+    /// The same, and if the table's name is invalid.
+    #[cfg(feature = "postgres")]
+    pub async fn connect(self, url: &str) -> Result<Postgres, LockError> {
+        self.connect_with_tls(url, NoTls).await
+    }
+
+    /// Like [`Postgres::connect_with_tls`].
+    ///
+    /// # Errors
+    /// The same, and if the table's name is invalid.
+    #[cfg(feature = "postgres")]
+    pub async fn connect_with_tls<T>(self, url: &str, tls: T) -> Result<Postgres, LockError>
+    where
+        T: MakeTlsConnect<Socket, Stream: Send, TlsConnect: Send> + Clone + Send + Sync + 'static,
+        <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
+    {
+        self.open(native::connector(url, tls)?).await
+    }
+
+    /// Like [`Postgres::connect_with_pool`].
+    ///
+    /// # Errors
+    /// The same, and if the table's name is invalid.
+    #[cfg(feature = "sqlx-postgres")]
+    pub async fn connect_with_pool(self, pool: &sqlx::PgPool) -> Result<Postgres, LockError> {
+        self.open(pool::connector(pool.clone())).await
+    }
+
+    async fn open(self, connect: Connect<Box<dyn Session>>) -> Result<Postgres, LockError> {
+        let store = Postgres {
+            connection: Reconnecting::new(connect),
+            statements: Statements::new(self.table.as_deref(), self.allows_fsync_off)?,
+            first_epoch: FirstEpoch::default(),
+            create_at: Mutex::new(Some(Instant::now())),
+        };
+        // Each host has its own timeout.
+        store.connection.call().await?.succeeded();
         in_time(store.read(0)).await?;
         Ok(store)
     }
@@ -97,118 +202,27 @@ impl Postgres {
 #[async_trait]
 impl LockStore for Postgres {
     async fn read(&self, key: u8) -> Result<Stored, LockError> {
-        let call = self.0.call().await?;
-        let client = &call.client().client;
-        let mut found = select(client, key).await;
-        if found.as_ref().is_err_and(|error| error.code() == Some(&SqlState::UNDEFINED_TABLE)) {
-            client.batch_execute(CREATE).await.map_err(|error| failure(&error))?;
-            found = select(client, key).await;
+        let mut found = self.find(key).await?;
+        if found.epoch.is_none() {
+            self.query(self.statements.begin_epoch()).await?;
+            found = self.find(key).await?;
         }
-        if found.as_ref().is_ok_and(|found| found.epoch.is_none() && found.check().is_ok()) {
-            let begin = format!(
-                "insert into synod_lock_epochs select {SERVER}, {NOW} where {DURABLY} on conflict do nothing"
-            );
-            match client.batch_execute(&begin).await {
-                Err(error) if !is_conflict(&error) => return Err(failure(&error)),
-                // Another client may have been faster.
-                _ => found = select(client, key).await,
-            }
-        }
-        let found = found.map_err(|error| failure(&error))?;
-        found.check()?;
         let epoch =
             found.epoch.ok_or_else(|| LockError::Unavailable("PostgreSQL has just restarted".to_owned()))?;
-        call.succeeded();
-        Ok(Stored::new(found.value, from_micros(epoch)?, from_micros(found.now)?))
+        Ok(self.first_epoch.mark(Stored::new(found.value, epoch, found.now), found.is_only_epoch))
     }
 
     async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError> {
-        let may_write = format!(
-            "exists (select from synod_lock_epochs where server = {SERVER} and began = $3) and {DURABLY}"
-        );
-        let sql = match read.value {
-            Some(_) => format!(
-                "update synod_locks set value = $2 where key = $1 and value = $4 and {may_write} returning key"
-            ),
-            None => format!(
-                "insert into synod_locks select $1, $2 where {may_write} on conflict do nothing returning key"
-            ),
-        };
-        let call = self.0.call().await?;
-        let (key, epoch) = (i16::from(key), to_micros(read.epoch));
-        let parameters = [
-            (&key as _, Type::INT2),
-            (&value as _, Type::BYTEA),
-            (&epoch as _, Type::INT8),
-            (&read.value as _, Type::BYTEA),
-        ];
-        let is_swapped = match call.client().client.query_typed(&sql, &parameters).await {
-            Ok(rows) => !rows.is_empty(),
-            Err(error) if is_conflict(&error) => false,
-            Err(error) => return Err(failure(&error)),
-        };
-        call.succeeded();
-        Ok(is_swapped)
-    }
-}
-
-struct Found {
-    value: Option<Vec<u8>>,
-    epoch: Option<i64>,
-    now: i64,
-    is_standby: bool,
-    has_fsync: bool,
-    is_logged: bool,
-}
-
-impl Found {
-    fn check(&self) -> Result<(), LockError> {
-        let unusable = |why: &str| Err(LockError::Unusable(why.to_owned()));
-        match self {
-            // Report a temporary error, because a failover may be under way.
-            Self { is_standby: true, .. } => Err(LockError::Unavailable(
-                "this PostgreSQL server is a standby, and locks need the primary".to_owned(),
-            )),
-            Self { has_fsync: false, .. } => {
-                unusable("PostgreSQL runs with `fsync = off`, so a power failure can corrupt the locks")
-            }
-            Self { is_logged: false, .. } => unusable(
-                "a table of the locks is unlogged, so a crash empties it: use `alter table ... set logged`",
-            ),
-            _ => Ok(()),
+        match self.query(self.statements.swap(key, read, value)).await {
+            Ok(row) => Ok(row == [Some("1".to_owned())]),
+            Err(failure) if failure.is(UNDEFINED_TABLE) => Ok(false),
+            Err(failure) => Err(failure.into()),
         }
     }
-}
 
-/// Reads a key, the epoch and the server's settings. The statement is unnamed, so it works through a pooler in transaction mode.
-async fn select(client: &Client, key: u8) -> Result<Found, Error> {
-    let sql = format!(
-        "select (select value from synod_locks where key = $1), (select began from synod_lock_epochs where server = {SERVER}),
-            {NOW}, pg_is_in_recovery(), current_setting('fsync') = 'on',
-            (select bool_and(relpersistence = 'p') from pg_class where oid in ('synod_locks'::regclass, 'synod_lock_epochs'::regclass))"
-    );
-    let row = client.query_typed_one(&sql, &[(&i16::from(key), Type::INT2)]).await?;
-    Ok(Found {
-        value: row.try_get(0)?,
-        epoch: row.try_get(1)?,
-        now: row.try_get(2)?,
-        is_standby: row.try_get(3)?,
-        has_fsync: row.try_get(4)?,
-        is_logged: row.try_get(5)?,
-    })
-}
-
-/// Whether the error is a serialization failure, which a concurrent write causes if the default isolation level is above read committed.
-fn is_conflict(error: &Error) -> bool {
-    error.code() == Some(&SqlState::T_R_SERIALIZATION_FAILURE)
-}
-
-fn failure(error: &Error) -> LockError {
-    let why = describe("PostgreSQL", error);
-    // The classes of wrong credentials, of a missing database or schema, and of missing privileges.
-    let is_final =
-        |code: &SqlState| ["28", "3D", "3F", "42501"].iter().any(|class| code.code().starts_with(class));
-    if error.code().is_some_and(is_final) { LockError::Unusable(why) } else { LockError::Unavailable(why) }
+    fn capacity(&self) -> usize {
+        CAPACITY
+    }
 }
 
 /// Leaves out the URL, which may contain a password.

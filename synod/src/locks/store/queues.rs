@@ -31,6 +31,10 @@ impl Queues {
         queues.insert(Self { places, read_at: now, changed_at })
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.places.is_empty()
+    }
+
     /// How long a claim can wait before the key has to be read again. `None` if it doesn't wait any more.
     pub(super) fn pause(&self, id: Id) -> Option<Duration> {
         let place = self.places.get(&id)?;

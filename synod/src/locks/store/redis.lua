@@ -5,39 +5,53 @@ local function field(section, name)
   return string.match(section, '\n' .. name .. ':([^\r]*)')
 end
 
-local server, replication = redis.call('INFO', 'server'), redis.call('INFO', 'replication')
-local memory = redis.call('INFO', 'memory')
+local function set(...)
+  if type(redis.pcall('HSET', KEYS[1], ...)) == 'table' then
+    -- At `maxmemory`, Redis refuses the writes of a script unless the first one frees memory. This field doesn't exist.
+    redis.pcall('HDEL', KEYS[1], '')
+    redis.call('HSET', KEYS[1], ...)
+  end
+end
+
+local replication = redis.call('INFO', 'replication')
 if field(replication, 'role') ~= 'master' then
   return { 'replica', 0, 0, '' }
 end
+-- This id changes with each promotion and each restart.
+local history = field(replication, 'master_replid') or ''
+local known, epoch, first, value = unpack(redis.call('HMGET', KEYS[1], 'server', 'epoch', 'first', ARGV[1]))
+value = value or ''
+
+if #ARGV == 4 then
+  -- A swap follows a read, which has checked the settings.
+  local id = known or ''
+  local is_known = history ~= '' and string.sub(id, -#history) == history
+    or id == (field(redis.call('INFO', 'server'), 'run_id') or '') .. history
+  if not is_known or epoch ~= ARGV[2] or value ~= ARGV[3] then
+    return { 'conflict', 0, 0, '' }
+  end
+  set(ARGV[1], ARGV[4])
+  return { 'swapped', 0, 0, '' }
+end
+
 if field(redis.call('INFO', 'cluster'), 'cluster_enabled') == '1' then
   return { 'cluster', 0, 0, '' }
 end
+local memory = redis.call('INFO', 'memory')
 if field(memory, 'maxmemory') ~= '0' and string.find(field(memory, 'maxmemory_policy') or '', '^allkeys') then
   return { 'evicts', 0, 0, '' }
 end
-
-local time = redis.call('TIME')
-local now = time[1] * 1000000 + time[2]
--- The first id changes with each restart, and the second with each promotion.
-local id = (field(server, 'run_id') or '') .. (field(replication, 'master_replid') or '')
+local id = (field(redis.call('INFO', 'server'), 'run_id') or '') .. history
 if id == '' then
   return { 'anonymous', 0, 0, '' }
 end
 
-local known, epoch, value = unpack(redis.call('HMGET', KEYS[1], 'server', 'epoch', ARGV[1]))
+local time = redis.call('TIME')
+local now = time[1] * 1000000 + time[2]
 if known ~= id then
   -- Even a server that has been up for long may just have replaced another, so the uptime proves nothing.
   epoch = string.format('%.0f', now)
-  redis.call('HSET', KEYS[1], 'server', id, 'epoch', epoch)
+  first = known and '' or epoch
+  set('server', id, 'epoch', epoch, 'first', first)
 end
-
-value = value or ''
-if #ARGV == 1 then
-  return { 'read', epoch, now, value }
-end
-if epoch ~= ARGV[2] or value ~= ARGV[3] then
-  return { 'conflict', epoch, now, '' }
-end
-redis.call('HSET', KEYS[1], ARGV[1], ARGV[4])
-return { 'swapped', epoch, now, '' }
+return { first == epoch and 'first' or 'read', epoch, now, value }

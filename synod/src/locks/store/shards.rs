@@ -1,23 +1,22 @@
-//! Drives [`synod_lease::cas`] on a store.
+//! Grants locks from a store.
 //!
 //! Locks are hashed to 256 keys. A key can never be deleted, because it keeps the fencing tokens of its locks growing. With a key for each lock,
 //! a program that locks a new name for every customer order would therefore fill its database.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use synod_lease::cas::{CasError, Moment, Observer};
-use synod_lease::table::{Claim, Entry, Id, Operation, check_len};
-use tokio::sync::{Mutex, Notify};
-use tokio::time::{Instant, sleep, timeout};
+use synod_lease::table::{Claim, Entry, Id, Operation};
+use tokio::time::{Instant, sleep};
 
 use super::contents::{Contents, key_of};
-use super::interface::{LockStore, Stored};
-use super::queues::Queues;
-use crate::base::clock;
+use super::interface::{LockStore, in_time};
+use super::limits::Effect;
+use super::shard::{Change, Shard, Target};
 use crate::base::environment::Environment;
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
 use crate::locks::Locks;
@@ -26,87 +25,69 @@ use crate::locks::grants::{Answer, Grants, POLL, Unanswered};
 use crate::locks::holders::{LockHolder, holders, is_exempt};
 use crate::locks::list::{LockPage, page_of};
 
-/// How long a call to the store may take. Clients retry for ten seconds, which leaves time for an attempt on a new connection.
-const TIMEOUT: Duration = Duration::from_secs(5);
-/// The size in bytes beyond which new claims, items and saved values may not grow a key's value.
-const MAX_SIZE: usize = 256 << 10;
-/// How often an operation starts again because others were faster, before the caller has to pause.
-const MAX_CONFLICTS: u32 = 16;
 /// How many keys a listing reads at once.
 const PARALLEL_READS: usize = 32;
 
 impl Locks {
     /// Keeps locks in a database, without a cluster. [`lock_store`](crate::lock_store) says what that guarantees.
     pub fn on(store: impl LockStore) -> Self {
-        Self::new(Arc::new(Shards::new(Box::new(store))), Environment::default())
+        let shards = Shards { store: Arc::new(store), shards: Arc::default(), is_trusted: false };
+        Self::new(Arc::new(shards), Environment::default())
+    }
+
+    /// Lets the database's clock end leases, and takes a database without any trace of locks for a new one. Requests then don't wait one TTL
+    /// for a holder that crashed long ago, or on a first run. Most locks in a database work like this.
+    ///
+    /// In exchange, a lock can have two holders for up to one TTL if that clock steps forward, or if the database loses all its data, as Redis
+    /// without persistence does in a restart. Fencing tokens still grow. In a cluster this changes nothing, because the leader's monotonic
+    /// clock ends leases there.
+    #[must_use]
+    pub fn trust_server_clock(mut self) -> Self {
+        self.grants = self.grants.trusting(true).unwrap_or(self.grants);
+        self
     }
 }
 
+#[derive(Clone)]
 struct Shards {
-    store: Box<dyn LockStore>,
-    shards: std::sync::Mutex<BTreeMap<u8, Arc<Shard>>>,
-}
-
-#[derive(Default)]
-struct Shard {
-    /// Held during each update, so that the tasks of one process don't conflict.
-    known: Mutex<Known>,
-    written: Notify,
-}
-
-#[derive(Default)]
-struct Known {
-    observer: Observer,
-    queues: Option<Queues>,
-}
-
-/// Changes the contents of a key, or leaves them as they are and says why.
-type Change<'a> = dyn Fn(&mut Observer, &mut Contents, Moment) -> Result<Claim, CasError> + Sync + 'a;
-
-/// What an update does. Only claims and additions are subject to [`MAX_SIZE`], so that a full key can be emptied.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Effect {
-    Claims,
-    Renews,
-    Adds,
-    Removes,
+    store: Arc<dyn LockStore>,
+    shards: Arc<Mutex<BTreeMap<u8, Arc<Shard>>>>,
+    /// See [`Locks::trust_server_clock`].
+    is_trusted: bool,
 }
 
 impl Shards {
-    fn new(store: Box<dyn LockStore>) -> Self {
-        Self { store, shards: std::sync::Mutex::default() }
-    }
-
-    fn shard(&self, key: u8) -> Arc<Shard> {
+    fn shard(&self, name: &str) -> Arc<Shard> {
         let mut shards = self.shards.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(shards.entry(key).or_default())
+        Arc::clone(shards.entry(key_of(name)).or_default())
     }
 
-    async fn read(&self, key: u8) -> Result<Stored, LockError> {
-        in_time(self.store.read(key)).await
+    fn target<'a>(&'a self, name: &'a str) -> Target<'a> {
+        Target { store: &*self.store, name, trusts_clock: self.is_trusted, trusts_new: self.is_trusted }
     }
 
     /// Reads and decodes a key for a read-only request. Retries while the store is unavailable.
     async fn look(&self, key: u8) -> Result<(Contents, Moment), LockError> {
         let mut retry = Retry::within(DEFAULT_TIMEOUT);
         loop {
-            match self.read(key).await {
+            match in_time(self.store.read(key)).await {
+                Ok(stored) => return Ok((Contents::decode(key, stored.value.as_deref())?, stored.moment())),
                 Err(LockError::Unavailable(_)) if retry.pause().await => {}
-                read => return decode(key, &read?),
+                Err(error) => return Err(error),
             }
         }
     }
 
     /// Repeats an update until the protocol has an answer.
-    async fn execute(&self, name: &str, effect: Effect, change: &Change<'_>) -> Answer {
-        let mut waits_since = None;
+    async fn execute(&self, target: Target<'_>, effect: Effect, change: &Change<'_>) -> Answer {
+        let (shard, mut waits_since) = (self.shard(target.name), None);
         loop {
-            match self.update(key_of(name), effect, change).await? {
+            match shard.update(target, effect, change).await? {
                 Ok(claim) => return Ok(Ok(claim)),
                 Err(CasError::Refused(refused)) => return Ok(Err(refused)),
                 Err(why) => {
                     let since = waits_since.get_or_insert_with(|| {
-                        tracing::info!("the lock {name:?} has to wait for one TTL: {why}");
+                        tracing::info!("the lock {:?} has to wait for up to one TTL: {why}", target.name);
                         Instant::now()
                     });
                     // Back off as the wait grows: after a restart of the store, all locks of this process may be polling here.
@@ -114,65 +95,6 @@ impl Shards {
                 }
             }
         }
-    }
-
-    async fn update(
-        &self,
-        key: u8,
-        effect: Effect,
-        change: &Change<'_>,
-    ) -> Result<Result<Claim, CasError>, LockError> {
-        let shard = self.shard(key);
-        let mut known = shard.known.lock().await;
-        for conflicts in 0..MAX_CONFLICTS {
-            let sent = clock::read();
-            let stored = self.read(key).await?;
-            let (mut contents, now) = decode(key, &stored)?;
-            let before = contents.record.clone();
-            known.observer.observe(&mut contents.record, now);
-            let answer = change(&mut known.observer, &mut contents, now);
-            // Write even after a refusal if other leases have expired, because their lock delay begins only when the expiry is stored.
-            if answer.is_err() && contents.record == before {
-                return Ok(answer);
-            }
-            contents.saved.forget_deleted(contents.record.table());
-            let value = contents.encode()?;
-            let has_grown = value.len() > stored.value.as_ref().map_or(0, Vec::len);
-            if answer.is_ok() && has_grown && matches!(effect, Effect::Claims | Effect::Adds) {
-                if let Err(refused) = check_len("the size of the locks with this hash", value.len(), MAX_SIZE)
-                {
-                    return Ok(Err(refused.into()));
-                }
-            }
-            if in_time(self.store.compare_and_swap(key, &stored, &value)).await? {
-                if let (Ok(claim), Effect::Claims | Effect::Renews) = (&answer, effect) {
-                    known.observer.stored(sent, *claim);
-                }
-                Queues::update(&mut known.queues, &contents.record);
-                shard.written.notify_waiters();
-                return Ok(answer);
-            }
-            back_off(conflicts).await?;
-        }
-        Err(LockError::Unavailable(format!(
-            "other clients have changed key {key} {MAX_CONFLICTS} times in a row"
-        )))
-    }
-
-    /// How long a queued claim can sleep. `None` if something has to be written: its grant, its renewal, or the end of another lease.
-    async fn pause(&self, key: u8, shard: &Shard, id: Id) -> Result<Option<Duration>, LockError> {
-        let mut known = shard.known.lock().await;
-        if known.observer.is_due(id, clock::read()) {
-            return Ok(None);
-        }
-        let pause = known.queues.as_ref().and_then(|queues| queues.pause(id));
-        if pause != Some(Duration::ZERO) {
-            return Ok(pause);
-        }
-        let (Contents { mut record, .. }, now) = decode(key, &self.read(key).await?)?;
-        let before = record.clone();
-        known.observer.observe(&mut record, now);
-        Ok(Queues::update(&mut known.queues, &before).pause(id).filter(|_| record == before))
     }
 }
 
@@ -185,19 +107,18 @@ impl Grants for Shards {
             Operation::Attach { .. } | Operation::Transfer { .. } => Effect::Adds,
             Operation::Release(_) | Operation::Revoke(_) => Effect::Removes,
         };
+        let mut target = self.target(name);
+        target.trusts_clock |= matches!(&operation, Operation::Acquire(wanted) if is_exempt(&wanted.owner));
         let change = |observer: &mut Observer, contents: &mut Contents, now| {
-            if matches!(&operation, Operation::Acquire(wanted) if is_exempt(&wanted.owner)) {
-                contents.record.trust_clock(name, now);
-            }
             observer.apply(&mut contents.record, &operation, now)
         };
-        self.execute(name, effect, &change).await
+        self.execute(target, effect, &change).await
     }
 
     async fn wait(&self, name: &str, id: Id) -> Answer {
-        let shard = self.shard(key_of(name));
+        let shard = self.shard(name);
         let written = shard.written.notified();
-        let Some(pause) = self.pause(key_of(name), &shard, id).await? else {
+        let Some(pause) = shard.pause(self.target(name), id).await? else {
             return self.ask(name, Operation::Renew(id)).await;
         };
         tokio::select! {
@@ -213,6 +134,10 @@ impl Grants for Shards {
             return Err(Unanswered { error: LockError::Unavailable(why.to_owned()), is_final: true });
         };
         self.ask(name, Operation::Revoke(holder.id)).await
+    }
+
+    fn trusting(&self, is_trusted: bool) -> Option<Arc<dyn Grants>> {
+        Some(Arc::new(Self { is_trusted, ..self.clone() }))
     }
 
     async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError> {
@@ -238,30 +163,10 @@ impl Grants for Shards {
             observer.check(&contents.record, id, now)?;
             Ok(contents.saved.save(contents.record.table(), id, number, value.clone())?)
         };
-        self.execute(name, Effect::Adds, &change).await
+        self.execute(self.target(name), Effect::Adds, &change).await
     }
 
     async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, LockError> {
         Ok(self.look(key_of(name)).await?.0.saved.get(name))
     }
-}
-
-fn decode(key: u8, stored: &Stored) -> Result<(Contents, Moment), LockError> {
-    let contents = Contents::decode(key, stored.value.as_deref())?;
-    Ok((contents, Moment::new(stored.epoch, stored.now, clock::read())))
-}
-
-pub(super) async fn in_time<T>(call: impl Future<Output = Result<T, LockError>>) -> Result<T, LockError> {
-    let late = |_| LockError::Unavailable(format!("the database has not answered for {TIMEOUT:?}"));
-    timeout(TIMEOUT, call).await.map_err(late)?
-}
-
-/// The first conflict costs no pause. Later ones cost a random pause of up to 32 ms.
-async fn back_off(conflicts: u32) -> Result<(), LockError> {
-    if conflicts > 0 {
-        let random =
-            Environment::default().random().map_err(|error| LockError::Unavailable(error.to_string()))?;
-        sleep(Duration::from_millis(random % (1 << conflicts.min(5)))).await;
-    }
-    Ok(())
 }
