@@ -5,6 +5,8 @@ use std::hash::{BuildHasher, Hasher};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use synod_transport::store::HardState;
+
 use crate::error::WalError;
 use crate::files::{FileKind, Files, Handle, owned};
 use crate::format::{
@@ -57,8 +59,13 @@ pub(crate) struct Device {
 
 impl Device {
     /// Creates a directory's first segment.
-    pub(crate) fn create(files: Arc<dyn Files>, dir: &Path, segment_bytes: usize) -> Result<Self, WalError> {
-        let checkpoint = Checkpoint::default();
+    pub(crate) fn create(
+        files: Arc<dyn Files>,
+        dir: &Path,
+        segment_bytes: usize,
+        hard_state: Option<HardState>,
+    ) -> Result<Self, WalError> {
+        let checkpoint = Checkpoint { hard_state, ..Checkpoint::default() };
         let (head, handle) = new_segment(&*files, dir, 1, 0, segment_bytes, &checkpoint)?;
         sync_name(&*files, dir, 1)?;
         let offset = SEGMENT_HEAD + CHECKPOINT;
@@ -104,7 +111,8 @@ impl Device {
         keep_from: u64,
     ) -> Result<(), WalError> {
         if place.segment != self.head.sequence {
-            self.start_segment(group.len())?;
+            let frees_segment = self.segments.front().is_some_and(|oldest| *oldest < keep_from);
+            self.start_segment(group.len(), frees_segment || after.base != self.checkpoint.base)?;
         }
         let position = self.head.start + self.offset as u64;
         let bytes = group.finish(Kind::Group, self.head.salt, position, self.synced);
@@ -127,7 +135,7 @@ impl Device {
     }
 
     /// Continues in a new segment with room for at least `len` bytes.
-    fn start_segment(&mut self, len: usize) -> Result<(), WalError> {
+    fn start_segment(&mut self, len: usize, makes_room: bool) -> Result<(), WalError> {
         let end = self.head.start + self.offset as u64;
         // The last mark must be durable too: any damage in a segment with a successor counts as corruption.
         self.handle.sync_data().map_err(self.error("syncing"))?;
@@ -137,7 +145,7 @@ impl Device {
         let doubled = usize::try_from(self.head.size).unwrap_or(usize::MAX).saturating_mul(2);
         let size =
             self.segment_bytes.min(if self.shrinks { SMALL_SEGMENT } else { doubled.max(SMALL_SEGMENT) });
-        let (head, handle) = self.space.allocate((size.max(least), least), |size| {
+        let (head, handle) = self.space.allocate((size.max(least), least), makes_room, |size| {
             let size = size.next_multiple_of(4096);
             let created = new_segment(&*self.files, &self.dir, sequence, end, size, &self.checkpoint);
             if created.as_ref().is_err_and(WalError::is_full) {

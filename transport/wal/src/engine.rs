@@ -15,7 +15,8 @@ use crate::device::{Device, SMALL_SEGMENT, SegmentOffset, segment_name};
 use crate::error::{Damage, WalError};
 use crate::extents::{Extent, Extents, unreadable};
 use crate::files::{Files, Handle, lock_dir};
-use crate::format::{Checkpoint, ENTRY_HEAD, RecordBuilder, SegmentHead, shared_version};
+use crate::format::{Checkpoint, ENTRY_HEAD, RecordBuilder, SegmentHead};
+use crate::kind::LogKind;
 use crate::log::{Log, Slot, decode_entry};
 use crate::options::Options;
 use crate::recover::{self, Recovery};
@@ -76,22 +77,18 @@ impl Engine {
         options: &Options,
     ) -> Result<(Arc<Self>, Recovery), WalError> {
         options.check()?;
-        let (engine, recovery) = Self::open_any_kind(files, dir, options)?;
-        if shared_version(engine.with_log(|log| log.index.hard_state)).is_some() {
-            let found = "a log that many groups share, not a single log";
-            return Err(WalError::WrongKind { dir: dir.into(), found });
-        }
-        Ok((engine, recovery))
+        Self::open_as(LogKind::Single, files, dir, options)
     }
 
-    /// Opens a single or a shared log, and doesn't check the options.
-    pub(crate) fn open_any_kind(
+    /// Opens a log of any kind, and doesn't check the options.
+    pub(crate) fn open_as(
+        kind: LogKind,
         files: Arc<dyn Files>,
         dir: &Path,
         options: &Options,
     ) -> Result<(Arc<Self>, Recovery), WalError> {
         let lock = lock_dir(&*files, dir)?;
-        let opened = recover::open(Arc::clone(&files), dir, options.segment_bytes)?;
+        let opened = recover::open(kind, Arc::clone(&files), dir, options.segment_bytes)?;
         let space = opened.device.space.clone();
         let shared = Shared {
             log: Log::new(opened.index, options.cache_bytes),
@@ -129,8 +126,17 @@ impl Engine {
         is_numbered: bool,
         create: impl FnOnce(&Log) -> Batch<'a>,
     ) -> Result<u64, StoreError> {
+        self.try_submit_with(is_numbered, |log| Ok(create(log)))
+    }
+
+    /// Like [`Engine::submit_with`]. If `create` fails, nothing is submitted.
+    pub(crate) fn try_submit_with<'a>(
+        &self,
+        is_numbered: bool,
+        create: impl FnOnce(&Log) -> Result<Batch<'a>, StoreError>,
+    ) -> Result<u64, StoreError> {
         self.queue.submit(|shared, number, room| {
-            let mut batch = create(&shared.log);
+            let mut batch = create(&shared.log)?;
             if is_numbered && batch.id.get() != number {
                 return Err(StoreError::Misuse("write numbers must rise by one"));
             }
@@ -139,6 +145,19 @@ impl Engine {
             shared.log.apply(&mut batch);
             Ok(bytes)
         })
+    }
+
+    /// Repeats a submission until the window takes it. An empty window takes a batch of any size.
+    pub(crate) fn when_there_is_room(
+        &self,
+        mut submit: impl FnMut() -> Result<u64, StoreError>,
+    ) -> Result<u64, StoreError> {
+        loop {
+            match submit() {
+                Err(StoreError::Full) => self.queue.make_room()?,
+                submitted => return submitted,
+            }
+        }
     }
 
     /// Lets `apply` add a valid batch and return its size in bytes. It is called only if the log takes the batch. The result is
@@ -193,23 +212,35 @@ impl Engine {
         max_bytes: usize,
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
+        self.read_or_explain(first, last, max_bytes, out).map_err(|(error, _)| error)
+    }
+
+    /// Like [`Engine::read`]. If a file is damaged or unreadable, the error comes with its cause.
+    pub(crate) fn read_or_explain(
+        &self,
+        first: LogIndex,
+        last: LogIndex,
+        max_bytes: usize,
+        out: &mut Vec<Entry>,
+    ) -> Result<(), (StoreError, Option<WalError>)> {
         let mut ranges = Vec::new();
         let before = out.len();
         let mut cached = Vec::new();
-        self.queue.with(|shared| {
+        let planned = self.queue.with(|shared| {
             let is_known = first <= last && shared.log.index.slot(first).is_some();
             if !is_known || shared.log.index.slot(last).is_none() {
                 return Err(StoreError::Missing { first, last });
             }
             shared.plan_read(first, last, max_bytes, &mut ranges, &mut cached)
-        })?;
+        });
+        planned.map_err(|error| (error, None))?;
         for range in &ranges {
-            if let Err((error, damage)) = range.read(&self.dir, out) {
+            if let Err((error, cause)) = range.read(&self.dir, out) {
                 out.truncate(before);
-                if let WalError::Corrupt(damage) = damage {
-                    self.note_damage(range.segment(), damage);
+                if let WalError::Corrupt(damage) = &cause {
+                    self.note_damage(range.segment(), damage.clone());
                 }
-                return Err(StoreError::Fatal(error));
+                return Err((StoreError::Fatal(error), Some(cause)));
             }
         }
         out.append(&mut cached);

@@ -1,8 +1,9 @@
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 
-/// Why a directory could not be opened, or why a write-ahead log has stopped.
+/// Why a directory could not be opened, why a write-ahead log has stopped, or why a call of a [`PlainLog`](crate::PlainLog) has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WalError {
@@ -13,7 +14,7 @@ pub enum WalError {
     /// again as a new member. Never just delete the damaged part.
     #[error(transparent)]
     Corrupt(Damage),
-    /// The operating system reported an error. An open log has stopped for good then.
+    /// The operating system reported an error. If it was writing, an open log has stopped for good.
     #[error("{what}: {message}")]
     Io {
         /// What we were doing.
@@ -38,7 +39,7 @@ pub enum WalError {
         /// The highest version that this program reads.
         supported: u32,
     },
-    /// A shared log was opened as a single one, or the other way round. Nothing that was durable has changed.
+    /// The directory belongs to another kind of log (plain, single or shared), or to a node. Nothing that was durable has changed.
     #[error("{dir} contains {found}")]
     #[non_exhaustive]
     WrongKind {
@@ -47,6 +48,35 @@ pub enum WalError {
         /// What it contains.
         found: &'static str,
     },
+    /// The caller has passed a record or a batch that is too large. Nothing was changed.
+    #[error("the records need at least {bytes} bytes, but one append takes at most {limit}; split them")]
+    #[non_exhaustive]
+    TooLarge {
+        /// The size up to the first record that doesn't fit, with 24 bytes for each record's header.
+        bytes: usize,
+        /// The limit, which is 512 MiB.
+        limit: usize,
+    },
+    /// The caller has named a record that was removed, or an index beyond the next one. Nothing was changed.
+    #[error("index {index} is outside the log, whose indexes are {indexes:?}")]
+    #[non_exhaustive]
+    OutOfRange {
+        /// The caller's index.
+        index: u64,
+        /// The indexes of the log's records.
+        indexes: Range<u64>,
+    },
+    /// A truncation has removed records that an iterator had yet to read. The log still works.
+    #[error("the log was truncated during a read, which has stopped before index {index}")]
+    #[non_exhaustive]
+    Truncated {
+        /// The first index that the iterator has not returned.
+        index: u64,
+    },
+    /// The disk of an open plain log is full or has failed. All further writes fail too, and only opening the log again shows whether the
+    /// failed one took effect.
+    #[error("{0}; remove the cause, then drop the log and open it again")]
+    Failed(String),
 }
 
 impl WalError {

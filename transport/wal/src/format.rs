@@ -54,6 +54,9 @@
 //! A **restart** is a purge to an entry that the log did not contain. The log was emptied and continues after that position.
 //! Recovery can't find this out by itself, because the segments with the older entries may be gone.
 //!
+//! A [`PlainLog`](crate::PlainLog) stores each of its records as an entry, whose term grows after each truncation of the end. From the first
+//! checkpoint on, its hard state is the text `synod: a log of plain records, in version`, followed by one byte with the version, 1.
+//!
 //! Later versions keep the first 48 bytes of a segment checksummed in the same way, so that this one can name their version.
 //!
 //! Only one group is written at a time. So a damaged record can only be *torn* if nothing behind it says that it was
@@ -79,15 +82,21 @@ pub(crate) const CHECKPOINT: usize = RECORD_HEAD + 88 + TRAILER.len();
 pub(crate) const MAX_NUMBER: u64 = u64::MAX / 4;
 /// The most bytes in one record.
 pub(crate) const RECORD_MAX: usize = 1 << 30;
+/// The most bytes in the entries of one batch, with their headers. A full write window and one such batch fit into a record.
+pub(crate) const BATCH_MAX: usize = RECORD_MAX / 2;
 
 /// The hard state of a log that carries a [`SharedLog`](crate::SharedLog), without its last byte, which is the version.
 pub(crate) const SHARED_MAGIC: &[u8] = b"synod: a log that many groups share, in version";
 
-/// The version of the shared log that this hard state marks, if it marks one.
-pub(crate) fn shared_version(hard_state: Option<HardState>) -> Option<u8> {
+/// The same for a [`PlainLog`](crate::PlainLog).
+pub(crate) const PLAIN_MAGIC: &[u8] = b"synod: a log of plain records, in version";
+pub(crate) const PLAIN_VERSION: u8 = 1;
+
+/// The version in a hard state that consists of this mark and a version.
+pub(crate) fn marked_version(hard_state: Option<HardState>, mark: &[u8]) -> Option<u8> {
     let hard_state = hard_state?;
     let (version, magic) = hard_state.as_bytes().split_last()?;
-    (magic == SHARED_MAGIC).then_some(*version)
+    (magic == mark).then_some(*version)
 }
 
 /// The type of a record.

@@ -9,7 +9,7 @@ use synod_transport::log::{Entry, EntryKind};
 use synod_transport::store::{Batch, HardState, LogSummary, StoreError};
 
 use crate::format::{
-    BATCH_HEAD, Checkpoint, ENTRY_HEAD, MAX_NUMBER, RECORD_MAX, RecordBuilder, TRAILER, entry_crc,
+    BATCH_HEAD, BATCH_MAX, Checkpoint, ENTRY_HEAD, MAX_NUMBER, RecordBuilder, TRAILER, entry_crc,
     position_at, put, put_position, u32_at, u64_at,
 };
 
@@ -101,7 +101,7 @@ impl Index {
         batch.check(self.base.index, self.last().index)?;
         let sizes = batch.append.iter().map(|entry| entry.payload.len() + ENTRY_HEAD);
         let bytes = sizes.fold(0usize, usize::saturating_add);
-        if bytes > RECORD_MAX / 2 {
+        if bytes > BATCH_MAX {
             return Err(StoreError::Misuse("a batch of more than 512 MiB"));
         }
         let appended = batch.append.last().map_or(0, |entry| entry.position.index.get());
@@ -266,8 +266,8 @@ pub(crate) struct Log {
     cache: VecDeque<Entry>,
     cache_bytes: usize,
     cache_limit: usize,
-    /// Entries from this index on are not in a file yet, so the cache must keep them.
-    unwritten_from: u64,
+    /// Entries from this index on are not durable yet, so the cache must keep them.
+    pub(crate) unwritten_from: u64,
     /// Entries from this index on are in `group`.
     pub(crate) pending_from: u64,
     pub(crate) group: RecordBuilder,

@@ -27,6 +27,7 @@ use crate::files::{Files, Handle, owned};
 use crate::format::{
     CHECKPOINT, Checkpoint, Kind, MAGIC, RECORD_HEAD, RecordHead, SEGMENT_HEAD, SegmentHead, TRAILER, VERSION,
 };
+use crate::kind::LogKind;
 use crate::log::Index;
 use crate::read_window::Window;
 use crate::space::SpaceWait;
@@ -83,7 +84,7 @@ pub(crate) struct Scan {
 }
 
 /// The sequence numbers of the segments in a directory, oldest first.
-fn list(files: &dyn Files, dir: &Path) -> Result<Vec<u64>, WalError> {
+pub(crate) fn list(files: &dyn Files, dir: &Path) -> Result<Vec<u64>, WalError> {
     let mut names = files.list(dir).map_err(WalError::io(format!("listing {}", dir.display())))?;
     names.sort();
     Ok(names.iter().filter_map(|name| sequence_of(name)).collect())
@@ -330,16 +331,24 @@ pub(crate) struct Opened {
 }
 
 /// Reads a directory, removes a torn tail and makes sure that everything left is durable.
-pub(crate) fn open(files: Arc<dyn Files>, dir: &Path, segment_bytes: usize) -> Result<Opened, WalError> {
+pub(crate) fn open(
+    kind: LogKind,
+    files: Arc<dyn Files>,
+    dir: &Path,
+    segment_bytes: usize,
+) -> Result<Opened, WalError> {
     let scan = scan(&*files, dir, &mut |_| {})?;
+    if let Some(scan) = &scan {
+        kind.check(dir, scan.index.hard_state)?;
+    }
     owned::remove_unfinished(&*files, dir, |name| sequence_of(name).is_some())?;
     let last = scan.as_ref().and_then(|scan| scan.segments.last()).map_or(0, |(head, _)| head.sequence);
     owned::remove_legacy(&*files, &dir.join(segment_name(last + 1)).with_extension("tmp"), MAGIC)?;
     let Some((scan, (head, handle))) =
         scan.and_then(|scan| scan.segments.last().cloned().map(|last| (scan, last)))
     else {
-        let device = Device::create(files, dir, segment_bytes)?;
-        let index = Index::new(&Checkpoint::default());
+        let device = Device::create(files, dir, segment_bytes, kind.first_hard_state())?;
+        let index = Index::new(&device.checkpoint);
         let handles = vec![(device.head.sequence, Arc::clone(&device.handle))];
         let extents = Extents::new(&[device.head], device.offset);
         return Ok(Opened { index, report: Recovery::default(), device, handles, extents });

@@ -65,6 +65,7 @@ use synod_transport::store::{Batch, LogStore, LogSummary, Receipt, StoreError};
 use crate::engine::{Counters, Engine};
 use crate::error::WalError;
 use crate::files::{Files, RealFiles, absolute};
+use crate::kind::LogKind;
 use crate::options::Options;
 use crate::recover::Recovery;
 use crate::scrub::Scrubber;
@@ -119,7 +120,8 @@ impl SharedLog {
     /// can be opened again then.
     ///
     /// # Errors
-    /// As [`Wal::open`](crate::Wal::open). [`WalError::WrongKind`] means that the directory contains a single log.
+    /// As [`Wal::open`](crate::Wal::open). [`WalError::WrongKind`] means that the directory contains a single or a plain log. A single
+    /// log may have lost its torn tail then.
     pub fn open(
         dir: impl AsRef<Path>,
         options: &Options,
@@ -138,7 +140,7 @@ impl SharedLog {
         // The engine's cache includes what waits for the disk. A busy group must not push out what the others have just committed.
         let cache_bytes = options.cache_bytes.saturating_add(options.window_bytes);
         let underlying = Options { window_bytes: MAX_WAITING, cache_bytes, ..options.clone() };
-        let (engine, recovery) = Engine::open_any_kind(files, dir, &underlying)?;
+        let (engine, recovery) = Engine::open_as(LogKind::Shared, files, dir, &underlying)?;
         Ok((Self::start(engine, options, spawn)?, recovery))
     }
 

@@ -37,9 +37,11 @@ impl SpaceWait {
     }
 
     /// Creates a file of `size` bytes. While this is enabled and the disk is full, it halves the size down to `least`, and then waits.
+    /// A commit that `makes_room` always tries the smaller sizes, or a log that has filled its disk could never be purged.
     pub(crate) fn allocate<T>(
         &self,
         (size, least): (usize, usize),
+        makes_room: bool,
         mut create: impl FnMut(usize) -> Result<T, WalError>,
     ) -> Result<T, WalError> {
         let mut attempt = size;
@@ -50,8 +52,8 @@ impl SpaceWait {
                 continue;
             }
             let created = create(attempt);
-            let retries =
-                created.as_ref().is_err_and(WalError::is_full) && self.0.is_enabled.load(Ordering::Relaxed);
+            let may_retry = self.0.is_enabled.load(Ordering::Relaxed) || (makes_room && attempt > least);
+            let retries = may_retry && created.as_ref().is_err_and(WalError::is_full);
             if !retries {
                 self.0.is_waiting.store(false, Ordering::Relaxed);
                 return created;

@@ -8,6 +8,8 @@ mod damage;
 #[allow(clippy::cast_possible_truncation)] // sizes of test files
 mod disk;
 mod opening;
+#[allow(clippy::cast_possible_truncation)] // small random numbers
+mod plain;
 mod running;
 mod shared;
 mod shared_checks;

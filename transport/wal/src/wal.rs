@@ -30,7 +30,8 @@ pub struct Change {
     pub purge_through: Option<Position>,
 }
 
-/// A write-ahead log that threads can share. A clone is another handle to the same log.
+/// The write-ahead log of one consensus group, for threads that can block. A clone is another handle to the same log. For records without
+/// terms, use a [`PlainLog`](crate::PlainLog).
 ///
 /// The log has no thread of its own. The first thread that calls [`Wal::sync`] syncs for everyone who has submitted by
 /// then, while the others sleep.
@@ -44,8 +45,7 @@ impl Wal {
     ///
     /// # Errors
     /// [`WalError::Locked`], [`WalError::Corrupt`], [`WalError::Newer`], [`WalError::Io`], [`WalError::Options`],
-    /// [`WalError::WrongKind`]. Nothing was changed, except that a torn tail may already be gone after [`WalError::Io`] and
-    /// [`WalError::WrongKind`].
+    /// [`WalError::WrongKind`]. Nothing was changed, except that a torn tail may already be gone after [`WalError::Io`].
     pub fn open(dir: impl AsRef<Path>, options: &Options) -> Result<(Self, Recovery), WalError> {
         Self::open_on(Arc::new(RealFiles), &absolute(dir.as_ref())?, options)
     }
@@ -68,7 +68,7 @@ impl Wal {
     pub fn append(&self, term: Term, payload: Bytes) -> Result<(Position, Ticket), StoreError> {
         let mut position = Position::default();
         let mut entries = vec![Entry { position, kind: EntryKind::Command, payload }];
-        let ticket = self.when_there_is_room(|| {
+        let number = self.engine.when_there_is_room(|| {
             self.engine.submit_with(false, |log| {
                 // Compute the position again for each attempt, because other threads may have appended since the last one.
                 position = Position { term, index: log.index.last().index.next() };
@@ -82,7 +82,7 @@ impl Wal {
                 }
             })
         })?;
-        Ok((position, ticket))
+        Ok((position, Ticket(number)))
     }
 
     /// Applies an atomic change. It is durable once its ticket is synced. Like [`Wal::append`], this waits for the write window.
@@ -91,24 +91,12 @@ impl Wal {
     /// [`StoreError::Misuse`] or [`StoreError::Fatal`]. Nothing was changed.
     pub fn submit(&self, change: Change) -> Result<Ticket, StoreError> {
         let Change { truncate_from, mut append, hard_state, purge_through } = change;
-        self.when_there_is_room(|| {
+        let number = self.engine.when_there_is_room(|| {
             let batch =
                 Batch { id: WriteId::ZERO, truncate_from, append: &mut append, hard_state, purge_through };
             self.engine.submit(batch, false)
-        })
-    }
-
-    /// Repeats a submission until the window takes it. An empty window takes a batch of any size.
-    fn when_there_is_room(
-        &self,
-        mut submit: impl FnMut() -> Result<u64, StoreError>,
-    ) -> Result<Ticket, StoreError> {
-        loop {
-            match submit() {
-                Err(StoreError::Full) => self.engine.queue.make_room()?,
-                submitted => return submitted.map(Ticket),
-            }
-        }
+        })?;
+        Ok(Ticket(number))
     }
 
     /// Returns once the ticket's batch and all earlier ones are durable.

@@ -6,3 +6,4 @@ mod compat_api;
 mod conformance;
 mod files;
 mod inspect;
+mod plain;

@@ -15,7 +15,7 @@ use super::state::{State, only};
 use crate::device::segment_name;
 use crate::engine::Engine;
 use crate::error::{Damage, WalError};
-use crate::format::{ENTRY_HEAD, SHARED_MAGIC, shared_version};
+use crate::format::{ENTRY_HEAD, SHARED_MAGIC, marked_version};
 use crate::log::Index;
 use crate::options::Options;
 
@@ -76,7 +76,7 @@ pub(super) fn recover(engine: &Engine, options: &Options) -> Result<State, WalEr
 /// Succeeds for a shared log of our version. A log that was never written to becomes one.
 fn check_kind(engine: &Engine) -> Result<(), WalError> {
     let (hard_state, last) = engine.with_log(|log| (log.index.hard_state, log.index.last().index));
-    match shared_version(hard_state) {
+    match marked_version(hard_state, SHARED_MAGIC) {
         Some(VERSION) => Ok(()),
         Some(found) if found > VERSION => {
             Err(WalError::Newer { file: engine.dir.clone(), found: found.into(), supported: VERSION.into() })

@@ -25,6 +25,8 @@ pub(crate) enum Failure {
     BadSector(u64),
     /// No file can be created or grow.
     Full,
+    /// No file of more than this many bytes can be created.
+    FullAbove(u64),
     /// Syncs of files return without doing anything.
     IgnoredSync,
     /// Syncs of the directory return without doing anything.
@@ -214,7 +216,8 @@ impl Files for Disk {
 
     fn create(&self, path: &Path, size: u64) -> io::Result<Arc<dyn Handle>> {
         let mut inner = self.operation()?;
-        if inner.failure == Failure::Full {
+        if inner.failure == Failure::Full || matches!(inner.failure, Failure::FullAbove(most) if size > most)
+        {
             inner.has_failed = true;
             return Err(io::ErrorKind::StorageFull.into());
         }

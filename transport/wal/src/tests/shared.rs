@@ -16,6 +16,7 @@ use super::shared_checks::{Manual, SMALL, crash_many_groups};
 use super::support::{Contents, DIR, append, entry, open, put, stored, submit};
 use crate::engine::Engine;
 use crate::format::SHARED_MAGIC;
+use crate::kind::LogKind;
 use crate::{Change, GroupLog, Options, SharedLog, WalError};
 
 /// A group that numbers its writes and counts its wake-ups.
@@ -214,7 +215,8 @@ fn a_busy_group_leaves_room_for_others_and_a_promise_of_room_holds() {
 
 #[test]
 fn a_group_waits_while_the_underlying_log_is_full_although_the_window_is_not() {
-    let (engine, _) = Engine::open_any_kind(Disk::new(Failure::None), Path::new(DIR), &SMALL).unwrap();
+    let (engine, _) =
+        Engine::open_as(LogKind::Shared, Disk::new(Failure::None), Path::new(DIR), &SMALL).unwrap();
     let mut works = Vec::new();
     let log = SharedLog::start(engine, &Options::default(), |work| works.push(work)).unwrap();
     let manual = Manual { log, works };

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use generate::write::{entry, options, write};
 use synod_transport::ids::{Position, Term};
 use synod_transport::store::{HardState, SnapshotStore, StateStore};
-use synod_wal::{FileSnapshotStore, FileStateStore, Wal, WalError, inspect};
+use synod_wal::{FileSnapshotStore, FileStateStore, PlainLog, Wal, WalError, inspect};
 use tempfile::TempDir;
 
 fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -119,4 +119,15 @@ fn a_state_store_keeps_the_version_of_its_users_format() {
     let mut states = FileStateStore::open(dir.path().join("state")).unwrap();
     assert_eq!([states.check_version(2), states.check_version(3)], [Ok(2), Ok(2)]);
     assert!(matches!(states.check_version(1), Err(WalError::Newer { found: 2, supported: 1, .. })));
+}
+
+#[test]
+fn a_plain_log_of_version_1_opens_whole_and_continues() {
+    let dir = tempfile::tempdir().unwrap();
+    let segment = include_bytes!("fixtures/plain-v1/0000000000000001.wal");
+    fs::write(dir.path().join("0000000000000001.wal"), segment).unwrap();
+    let log = PlainLog::open(&dir).unwrap();
+    let records: Result<Vec<_>, _> = log.read(..).collect();
+    assert_eq!(records, Ok(vec![(2, "kept".into()), (3, "".into()), (4, "last".into())]));
+    assert_eq!(log.append("new"), Ok(5));
 }
