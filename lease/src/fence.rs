@@ -52,7 +52,7 @@ impl Gate {
     /// [`Stale`] if the token is older than the latest one.
     pub fn admit(&mut self, token: u64) -> Result<(), Stale> {
         if token < self.latest {
-            self.rejected += 1;
+            self.rejected = self.rejected.saturating_add(1);
             return Err(Stale { token, latest: self.latest });
         }
         self.latest = token;

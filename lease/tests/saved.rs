@@ -1,7 +1,8 @@
-//! Tables in snapshots.
+//! Tables and gates in snapshots.
 
 use std::time::Duration;
 
+use synod_lease::fence::Gate;
 use synod_lease::table::{Acquire, Operation, Table};
 
 #[test]
@@ -51,4 +52,11 @@ fn a_clone_for_a_snapshot_shares_its_claims_and_misses_later_operations() {
     assert_eq!(postcard::to_stdvec(&frozen).unwrap(), before);
     assert!(std::ptr::eq(frozen.get(ids[999]).unwrap(), table.get(ids[999]).unwrap()), "it was copied");
     assert_eq!(postcard::from_bytes::<Table>(&postcard::to_stdvec(&table).unwrap()).unwrap(), table);
+}
+
+#[test]
+fn a_restored_gate_rejects_earlier_holders_whatever_it_has_counted() {
+    let mut gate: Gate = postcard::from_bytes(&postcard::to_stdvec(&(34_u64, u64::MAX)).unwrap()).unwrap();
+    assert_eq!(gate.admit(33).unwrap_err().latest, 34);
+    assert_eq!(gate.rejected(), u64::MAX);
 }
