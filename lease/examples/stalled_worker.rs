@@ -4,11 +4,12 @@
 //! cargo run -p synod-lease --example stalled_worker
 //! ```
 
+use std::error::Error;
 use std::time::Duration;
 
 use synod_lease::fence::{Gate, Stale};
 use synod_lease::holder::{Holder, Options, State};
-use synod_lease::local::{Local, LocalError};
+use synod_lease::local::Local;
 use synod_lease::table::{Acquire, Operation};
 use synod_transport::store::MemStateStore;
 use synod_transport::time::{ManualTime, TimeSource as _};
@@ -36,16 +37,17 @@ struct Worker {
     token: u64,
 }
 
-fn start(locks: &mut Local<MemStateStore>, clock: &ManualTime, name: &str) -> Result<Worker, LocalError> {
+fn start(locks: &mut Local<MemStateStore>, clock: &ManualTime, name: &str) -> Result<Worker, Box<dyn Error>> {
     let sent = clock.monotonic();
     let claim = locks.apply(sent, &Operation::Acquire(Acquire::new("report", name, TERM)))?;
-    let token = claim.token.unwrap_or_default();
+    let token = claim.token.ok_or("the claim only waits in the queue")?;
     println!("{name} has the lock, with token {token}");
     Ok(Worker { holder: Holder::new(sent.into(), claim.term, Options::default()), token })
 }
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+fn main() -> Result<(), Box<dyn Error>> {
     let clock = ManualTime::default();
+    // This store suits a demonstration only: its tokens start again with each process.
     let mut locks = Local::open(MemStateStore::default(), clock.monotonic())?;
     let mut report = Report::default();
 

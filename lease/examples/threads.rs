@@ -10,19 +10,18 @@ use std::time::Duration;
 
 use synod_lease::local::{Local, LocalError};
 use synod_lease::table::{Acquire, Claim, Operation};
-use synod_transport::time::{SystemTime, TimeSource as _};
+use synod_transport::time::{System, TimeSource as _};
 use synod_wal::FileStateStore;
 
 /// All threads share this.
 struct Locks {
-    clock: SystemTime,
     local: Mutex<Local<FileStateStore>>,
 }
 
 impl Locks {
     fn apply(&self, operation: &Operation) -> Result<Claim, LocalError> {
         let mut local = self.local.lock().unwrap_or_else(PoisonError::into_inner);
-        local.apply(self.clock.monotonic(), operation)
+        local.apply(System.monotonic(), operation)
     }
 
     /// Joins the queue and waits for its turn. Repeating the request also renews it.
@@ -46,9 +45,8 @@ impl Locks {
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let clock = SystemTime::new();
     let store = FileStateStore::open(std::env::temp_dir().join("synod-lease-example"))?;
-    let locks = Locks { clock, local: Mutex::new(Local::open(store, clock.monotonic())?) };
+    let locks = Locks { local: Mutex::new(Local::open(store, System.monotonic())?) };
     scope(|scope| {
         let workers = ["worker 1", "worker 2", "worker 3"].map(|owner| {
             let locks = &locks;

@@ -43,7 +43,8 @@ pub use crate::clock::Reading;
 pub struct Options {
     /// How much slower the holder's clocks may run than the grantor's, in parts per million.
     pub drift_ppm: u32,
-    /// A random number. Holders that start together then renew their leases at different times.
+    /// A random number. Holders that start together then renew their leases at different times. With zero, the nanoseconds of the first
+    /// request are the seed.
     pub seed: u64,
 }
 
@@ -93,7 +94,7 @@ impl Holder {
     /// Starts with a lease that was granted. `sent` is the time *before* you sent the request.
     pub fn new(sent: Reading, term: Duration, options: Options) -> Self {
         let Options { drift_ppm, seed } = options;
-        let rng = Rng::new(seed);
+        let rng = Rng::new(if seed == 0 { sent.raw.as_nanos() } else { seed });
         let (renew_after, is_ending, is_lost) = (Duration::ZERO, false, false);
         let mut holder = Self { drift_ppm, rng, since: sent, term, renew_after, is_ending, is_lost };
         holder.restart(sent, term);
@@ -131,6 +132,7 @@ impl Holder {
     }
 
     /// How long to wait before the next request for a renewal: about a third of the term after the last successful one.
+    /// It is [`Duration::MAX`] for a revoked lease, so wake up after [`changes_in`](Self::changes_in) at the latest.
     pub fn due_in(&self, now: Reading) -> Duration {
         if self.is_ending {
             return Duration::MAX;

@@ -4,6 +4,9 @@
 //! knows who held a lock. So `Local` grants nothing until a lease that was renewed just before the restart would be over. The longest TTL
 //! counts, so limit the TTLs that you accept from others. Only two numbers are stored for that, and they are written rarely.
 //!
+//! At most once a second, a call shortens the stored wait: by the time that this process has waited already, or because a lease that was at least a
+//! minute longer than all others has ended. So the waits of several short-lived processes add up.
+//!
 //! **A store belongs to one instance.** A [`StateStore`] has no compare-and-swap, so it can't arbitrate between several. An instance reads
 //! its record before each operation, and stops with [`LocalError::Superseded`] once another one has written it. That catches the mistake,
 //! except when two instances write at the same moment. For locks in a shared database, see [`cas`](crate::cas).
@@ -18,7 +21,7 @@ use synod_transport::time::Instant;
 use synod_transport::wire::{Reader, WireError, Writer};
 
 use crate::grantor::{Grantor, Renewal};
-use crate::table::{Claim, Id, Operation, Refused, Table, Turn};
+use crate::table::{Claim, Entry, Id, Operation, Refused, Table, Turn};
 
 /// The name under which `SavedLimits` is stored.
 const RECORD: &str = "synod-lease";
@@ -30,26 +33,38 @@ const VERSION_RECORD: &str = "synod-lease-version";
 const VERSION: u32 = 2;
 /// How many operation indexes one write to the store reserves.
 const BLOCK: u64 = 1 << 16;
+/// How often an instance checks whether the next process could wait less.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+/// While leases are granted, a smaller saving isn't worth a write: the next request would probably undo it.
+const LEAST_SAVING: Duration = Duration::from_secs(60);
 
 /// A table with its grantor and a store for a few bytes.
 ///
-/// Wrap it in a mutex to share it; `examples/threads.rs` does. All functions take the current time: use a monotonic clock, which may
-/// start anywhere.
+/// Wrap it in a mutex to share it; `examples/threads.rs` does. All functions take the current time: use the same monotonic clock for all
+/// of them. It may start anywhere.
 ///
 /// ```
 /// use std::time::Duration;
 /// use synod_lease::local::Local;
 /// use synod_lease::table::{Acquire, Operation};
-/// use synod_transport::store::MemStateStore;
-/// use synod_transport::time::{SystemTime, TimeSource};
+/// use synod_transport::time::{System, TimeSource as _};
+/// use synod_wal::FileStateStore;
 ///
-/// let clock = SystemTime::new();
-/// let mut locks = Local::open(MemStateStore::default(), clock.monotonic())?;
-/// let wanted = Acquire::new("jobs/7", "worker 1", Duration::from_secs(10));
-/// let claim = locks.apply(clock.monotonic(), &Operation::Acquire(wanted))?;
-/// locks.renew(clock.monotonic(), claim.id)?;
-/// locks.apply(clock.monotonic(), &Operation::Release(claim.id))?;
-/// # Ok::<(), synod_lease::local::LocalError>(())
+/// # let dir = tempfile::tempdir()?; std::env::set_current_dir(&dir)?;
+/// let mut locks = Local::open(FileStateStore::open("locks")?, System.monotonic())?;
+///
+/// // Worker 1 gets the lock for ten seconds, and renews it before they are over.
+/// let wanted = Acquire::new("jobs/7", "worker 1, job 33", Duration::from_secs(10));
+/// let claim = locks.apply(System.monotonic(), &Operation::Acquire(wanted))?;
+/// locks.renew(System.monotonic(), claim.id)?;
+///
+/// // Worker 2 is told who has it.
+/// let wanted = Acquire::new("jobs/7", "worker 2, job 5", Duration::from_secs(10));
+/// let refused = locks.apply(System.monotonic(), &Operation::Acquire(wanted)).unwrap_err();
+/// assert!(refused.to_string().starts_with("\"worker 1, job 33\" holds the lock"));
+///
+/// locks.apply(System.monotonic(), &Operation::Release(claim.id))?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug)]
 pub struct Local<S: StateStore> {
@@ -66,6 +81,11 @@ pub struct Local<S: StateStore> {
     in_doubt: Option<SavedLimits>,
     /// Whether the store has the record of the version.
     has_version: bool,
+    /// The latest time that a caller has passed.
+    now: Instant,
+    next_review: Instant,
+    /// The slot of a claim that has kept the stored wait from being shortened. Looking there first usually spares a scan of the table.
+    long_slot: u32,
 }
 
 /// What survives a restart.
@@ -113,7 +133,7 @@ pub enum LocalError {
 }
 
 impl<S: StateStore> Local<S> {
-    /// Continues after an earlier process, or starts with an empty store. Only one process may use the store at a time.
+    /// Continues after an earlier process, or starts with an empty store. An earlier instance that still uses the store stops granting.
     ///
     /// # Errors
     /// If the store fails, or its record can't be read or has a newer format.
@@ -130,6 +150,9 @@ impl<S: StateStore> Local<S> {
             stored,
             in_doubt: None,
             has_version,
+            now,
+            next_review: now.plus(REVIEW_INTERVAL),
+            long_slot: 0,
         };
         if local.opens.is_some() {
             // If the earlier instance still runs, this write ends its renewals. Otherwise the wait would prove nothing.
@@ -189,6 +212,11 @@ impl<S: StateStore> Local<S> {
                 self.start(now);
             }
         }
+        self.now = self.now.max(now);
+        if self.now >= self.next_review {
+            self.next_review = self.now.plus(REVIEW_INTERVAL);
+            self.shorten_wait();
+        }
         Ok(self.grantor.next_poll(&self.table))
     }
 
@@ -199,6 +227,31 @@ impl<S: StateStore> Local<S> {
 
     fn start(&mut self, now: Instant) {
         self.grantor.started(now, &self.table, &mut self.changed);
+    }
+
+    /// Spares the next process the time that this one has waited already, or the TTL of a long lease that has ended.
+    fn shorten_wait(&mut self) {
+        let needed = match self.opens {
+            Some(opens) => Some(opens.since(self.now)),
+            None => self.much_shorter_wait(),
+        };
+        if let Some(longest) = needed.filter(|needed| *needed < self.stored.longest) {
+            // If this write fails, the next process only waits longer. Renewals and releases must still work on a full disk.
+            let _ = self.write(SavedLimits { longest, ..self.stored });
+        }
+    }
+
+    /// The longest TTL plus lock delay in the table, if that is far below the stored one.
+    fn much_shorter_wait(&mut self) -> Option<Duration> {
+        let (bound, mut longest) = (self.stored.longest.checked_sub(LEAST_SAVING)?, Duration::ZERO);
+        for slot in [self.long_slot].into_iter().chain(0..self.table.slots()) {
+            longest = longest.max(self.table.entry(slot).map_or(Duration::ZERO, Entry::lasts));
+            if longest > bound {
+                self.long_slot = slot;
+                return None;
+            }
+        }
+        Some(longest)
     }
 
     /// Fails unless the store has what this instance has read or written last.
@@ -238,12 +291,17 @@ impl<S: StateStore> Local<S> {
     }
 }
 
-/// If nobody has a lock, the next process doesn't have to wait.
+/// If nobody has a lock, the next process doesn't have to wait. If this one was still waiting, the next one continues that wait.
 impl<S: StateStore> Drop for Local<S> {
     fn drop(&mut self) {
-        if self.table.is_empty() && self.opens.is_none() && self.check_store().is_ok() {
+        if self.check_store().is_err() {
+            return;
+        }
+        if self.table.is_empty() && self.opens.is_none() {
             // If this write fails, the only cost is that the next process waits.
             let _ = self.next_index(Duration::ZERO);
+        } else {
+            self.shorten_wait();
         }
     }
 }

@@ -122,6 +122,11 @@ impl Entry {
         self.items.iter().map(|(key, value)| (&**key, &**value))
     }
 
+    /// The TTL plus the lock delay.
+    pub(crate) fn lasts(&self) -> Duration {
+        self.term.saturating_add(self.rest)
+    }
+
     /// The TTL plus lock delay that this claim would have after its owner repeated the request as `wanted`.
     pub(crate) fn closed_for(&self, wanted: &Acquire) -> Duration {
         self.term.max(wanted.term).saturating_add(self.rest.max(wanted.rest))

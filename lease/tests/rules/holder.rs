@@ -7,7 +7,7 @@ use synod_transport::time::Instant;
 
 use super::{Rule, equal, require};
 
-pub(super) const RULES: [Rule; 7] = [
+pub(super) const RULES: [Rule; 8] = [
     ("a lease counts from when its request was sent", counts_from_the_request),
     ("a lease allows for clocks that run differently", drift),
     ("a computer's sleep counts", sleep),
@@ -15,6 +15,7 @@ pub(super) const RULES: [Rule; 7] = [
     ("a revoked lease is at risk until it ends", revoked),
     ("a critical step needs enough time", critical_step),
     ("holders renew after about a third of the term, at different times", renewals_are_spread),
+    ("holders with the default options renew at different times", default_seed),
 ];
 
 const TERM: Duration = Duration::from_secs(10);
@@ -92,4 +93,15 @@ fn renewals_are_spread() -> Result<(), String> {
         attempts += 1;
     }
     require((7..=10).contains(&attempts), || format!("{attempts} attempts"))
+}
+
+/// A thousand holders start within one millisecond.
+fn default_seed() -> Result<(), String> {
+    let due = |start_us: u64| {
+        let sent = Reading::from(Instant::from_nanos(1000 * start_us));
+        Holder::new(sent, TERM, Options::default()).due_in(sent)
+    };
+    let times: std::collections::BTreeSet<_> = (0..1000).map(due).collect();
+    require(times.len() > 15, || format!("only {} different times", times.len()))?;
+    equal(due(7), due(7))
 }

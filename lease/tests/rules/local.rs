@@ -12,7 +12,10 @@ use synod_transport::time::Instant;
 
 use super::{Rule, equal, require};
 
-pub(super) const RULES: [Rule; 8] = [
+pub(super) const RULES: [Rule; 11] = [
+    ("short-lived processes add up their waits", short_runs),
+    ("a long lease that has ended doesn't delay the next process", long_lease_ended),
+    ("a store that takes no writes ends no lease", read_only_store),
     ("of two instances with one store, only one grants", shared_store),
     ("a restarted process waits for a lengthened lease", lengthened),
     ("a refused request doesn't delay the next process", refused),
@@ -89,14 +92,14 @@ fn restart() -> Result<(), String> {
 fn orderly() -> Result<(), String> {
     let disk = Disk::default();
     let claim = acquire(&mut open(&disk, 0), 0, "A").unwrap();
-    // The second process ends before it could grant anything.
+    // The second process ends before it could grant anything. It has waited one of the ten seconds.
     equal(
         open(&disk, 0).apply(at(1), &Operation::Release(claim.id)),
         Err(LocalError::Refused(Refused::Ended)),
     )?;
     let mut locks = open(&disk, 0);
-    equal(acquire(&mut locks, 1, "B"), Err(LocalError::Restarted { left: Duration::from_secs(9) }))?;
-    let claim = acquire(&mut locks, 10, "B").unwrap();
+    equal(acquire(&mut locks, 1, "B"), Err(LocalError::Restarted { left: Duration::from_secs(8) }))?;
+    let claim = acquire(&mut locks, 9, "B").unwrap();
     locks.apply(at(11), &Operation::Release(claim.id)).unwrap();
     drop(locks);
     require(acquire(&mut open(&disk, 0), 0, "C").is_ok(), || "waits although all locks were returned".into())
@@ -164,4 +167,55 @@ fn writes() -> Result<(), String> {
     let longer = Operation::Acquire(Acquire::new("b", "B", 2 * TERM));
     require(matches!(locks.apply(at(10_000), &longer), Err(LocalError::Store(_))), || "granted".into())?;
     equal(locks.table().claims("b").count(), 0)
+}
+
+/// The holder crashes, and each later run of a job waits for less than the TTL.
+fn short_runs() -> Result<(), String> {
+    for (is_killed, run_ms, runs) in [(false, 4000, 3), (true, 4000, 3), (false, 500, 20)] {
+        let disk = Disk::default();
+        acquire(&mut open(&disk, 0), 0, "A").unwrap();
+        let wanted = Operation::Acquire(Acquire::new("a", "B", TERM));
+        let gets_lock = |_: &u64| {
+            let mut locks = open(&disk, 0);
+            let is_granted =
+                [0, run_ms].iter().any(|ms| locks.apply(Instant::from_millis(*ms), &wanted).is_ok());
+            if is_killed {
+                std::mem::forget(locks);
+            }
+            is_granted
+        };
+        equal((1..50).find(gets_lock), Some(runs))?;
+    }
+    Ok(())
+}
+
+/// The table is never empty, because one lock is held all the time.
+fn long_lease_ended() -> Result<(), String> {
+    let hour = Duration::from_secs(3600);
+    for is_released in [false, true] {
+        let disk = Disk::default();
+        let mut locks = open(&disk, 0);
+        let leader = Acquire { rest: TERM, ..Acquire::new("leader", "A", TERM) };
+        let leader = locks.apply(at(0), &Operation::Acquire(leader)).unwrap();
+        let long = locks.apply(at(0), &Operation::Acquire(Acquire::new("backup", "B", hour))).unwrap();
+        if is_released {
+            locks.apply(at(1), &Operation::Release(long.id)).unwrap();
+        }
+        locks.renew(at(5), leader.id).unwrap();
+        let left = if is_released { 2 * TERM } else { hour };
+        equal(acquire(&mut open(&disk, 0), 0, "C"), Err(LocalError::Restarted { left }))?;
+    }
+    Ok(())
+}
+
+/// The disk is full just when the stored wait could be shortened.
+fn read_only_store() -> Result<(), String> {
+    let disk = Disk::default();
+    let mut locks = open(&disk, 0);
+    let claim = acquire(&mut locks, 0, "A").unwrap();
+    let long = locks.apply(at(0), &Operation::Acquire(Acquire::new("b", "B", 100 * TERM))).unwrap();
+    disk.0.borrow_mut().2 = true;
+    equal(locks.apply(at(1), &Operation::Release(long.id)), Ok(long))?;
+    equal(locks.renew(at(5), claim.id), Ok(claim))?;
+    equal(locks.apply(at(10), &Operation::Release(claim.id)), Ok(claim))
 }

@@ -119,6 +119,10 @@ synod_plant::faults! {
     Together = "together" breaks "holders renew after about a third of the term, at different times"
         edit("holder::jitter", "self.rng.between(90, 110)", "100");
 
+    /// Gives all holders with the default options the same random numbers.
+    SameSeed = "same-seed" breaks "holders with the default options renew at different times"
+        edit("holder::new", "sent.raw.as_nanos()", "0");
+
     // Timers.
 
     /// Rounds deadlines down.
@@ -166,6 +170,18 @@ synod_plant::faults! {
     /// Stores only the term with which a lock was first acquired.
     StoreFirstTerm = "store-first-term" breaks "a restarted process waits for a lengthened lease"
         edit("table::closed_for", "self.term.max(wanted.term)", "self.term");
+
+    /// Starts the wait after a crash again with each process.
+    WaitAgain = "wait-again" breaks "short-lived processes add up their waits"
+        edit("local::shorten_wait", "Some(opens.since(self.now))", "None");
+
+    /// Takes a long lease for ended while it is valid.
+    MissLongLease = "miss-long-lease" breaks "a long lease that has ended doesn't delay the next process"
+        edit("local::much_shorter_wait", "0..self.table.slots()", "0..1");
+
+    /// Writes to the store for every operation, so no lock can be released on a full disk.
+    AlwaysWrite = "always-write" breaks "a store that takes no writes ends no lease"
+        edit("local::next_index", "self.in_doubt.is_some()", "true");
 
     // Locks in a store with compare-and-swap.
 
