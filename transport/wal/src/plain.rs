@@ -46,7 +46,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// ```
 #[derive(Debug)]
 pub struct PlainLog {
-    engine: Arc<Engine>,
+    pub(crate) engine: Arc<Engine>,
     /// The term of new records. It is used only while the engine is locked. Invariant: no record has a higher one.
     generation: AtomicU64,
 }

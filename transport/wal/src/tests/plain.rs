@@ -5,8 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use synod_transport::ids::Position;
 use synod_transport::rng::Rng;
-use synod_transport::store::HardState;
+use synod_transport::store::{Batch, HardState};
 
 use super::disk::{Disk, Failure};
 use super::support::{self, DIR, options};
@@ -55,19 +56,13 @@ fn waiting_writers_share_a_sync_and_readers_see_nothing_before_it() {
 fn a_truncation_that_another_thread_has_begun_returns_only_with_its_sync() {
     let (disk, log) = new_log(&options());
     log.append("done").unwrap();
-    std::thread::scope(|scope| {
-        let mut threads = Vec::new();
-        disk.set_failure(Failure::Once(2)); // the write works, its sync doesn't
-        disk.hold_syncs(|| {
-            threads.push(scope.spawn(|| log.truncate_before(2)));
-            wait_for_batches(&log, 2);
-            threads.push(scope.spawn(|| log.truncate_before(2)));
-            std::thread::sleep(std::time::Duration::from_millis(20)); // time to return too early
-        });
-        for thread in threads {
-            assert!(matches!(thread.join().unwrap(), Err(WalError::Failed(_))));
-        }
-    });
+    // The other thread has submitted the truncation, and is paused before its sync.
+    let (id, truncate_from, hard_state) = Default::default();
+    let purge_through = Some(Position::new(0, 1));
+    let batch = Batch { id, truncate_from, append: &mut Vec::new(), hard_state, purge_through };
+    log.engine.submit(batch, false).unwrap();
+    log.truncate_before(2).unwrap();
+    assert_eq!(open(&disk.after_power_cut(&mut Rng::new(1)), &options()).unwrap().indexes(), 2..2);
 }
 
 #[test]
