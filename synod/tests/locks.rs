@@ -81,6 +81,20 @@ async fn check_locks(locks: Locks, other: Locks) {
     other.lock("b").await.unwrap().release().await;
 }
 
+/// The first run exits without releasing its lock. Each later one allows the lock a third of the TTL.
+#[synod_slow::slow]
+#[test]
+fn short_lived_processes_get_a_local_lock_after_a_crash() {
+    let (folder, ttl) = (tempfile::tempdir().unwrap(), Duration::from_secs(3));
+    let run = || {
+        let locks = Locks::local(folder.path()).unwrap().with_ttl(ttl);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async { Some(timeout(ttl / 3, locks.lock("a")).await.ok()?.unwrap().token()) })
+    };
+    let crashed = (0..20).find_map(|_| run()).unwrap();
+    assert!((0..20).find_map(|_| run()).unwrap() > crashed);
+}
+
 #[tokio::test]
 async fn locks_in_one_process() {
     let folder = tempfile::tempdir().unwrap();

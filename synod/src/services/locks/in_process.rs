@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use crate::base::clock::read;
 use crate::base::environment::Environment;
 use crate::locks::LockError;
-use crate::locks::grants::{Answer, Grants, unavailable};
+use crate::locks::grants::{Answer, Grants, POLL, unavailable};
 use crate::locks::holders::{LockHolder, holders};
 use crate::locks::list::{LockPage, page};
 use crate::locks::saved::SavedValues;
@@ -96,7 +96,8 @@ impl Grants for InProcess {
                     return Ok(Ok(claim));
                 }
                 Err(LocalError::Refused(refused)) => return Ok(Err(refused)),
-                Err(LocalError::Restarted { left }) => sleep(left).await,
+                // Only the wait up to the last call counts for the next process, if this one exits.
+                Err(LocalError::Restarted { left }) => sleep(left.min(10 * POLL)).await,
                 Err(error) => return Err(error.to_string().into()),
             }
         }
