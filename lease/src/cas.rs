@@ -26,10 +26,6 @@ use crate::clock::Reading;
 use crate::holder::{Holder, Options};
 use crate::table::{Acquire, Claim, Entry, Id, Operation, Refused, Table, Timer, Upkeep};
 
-/// How far tokens lag behind the store's clock, at most. The lag keeps the tokens of an old epoch from looking as if data had just been lost.
-const TOKEN_LAG: Duration = Duration::from_secs(60);
-/// Until they have that lag, tokens advance this many times more slowly than the clock. That is still faster than operations use them up.
-const TOKEN_SLOWDOWN: u32 = 16;
 /// How much of an overdue lease a client watches before it stores its progress.
 const WATCH_STEP: Duration = Duration::from_millis(250);
 
@@ -180,8 +176,7 @@ impl StoredClaims {
     }
 
     fn next_index(&self, now: Moment) -> u64 {
-        let young = now.epoch + now.store.saturating_sub(now.epoch) / TOKEN_SLOWDOWN;
-        let floor = young.max(now.store.saturating_sub(TOKEN_LAG));
+        let floor = now.store.max(now.epoch);
         self.index.max(u64::try_from(floor.as_micros()).unwrap_or(u64::MAX)).saturating_add(1)
     }
 

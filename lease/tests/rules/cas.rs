@@ -220,12 +220,12 @@ fn trusted_clock() -> Result<(), String> {
 
 fn old_record() -> Result<(), String> {
     let (mut store, mut last) = (Store::new(), None);
-    store.restart_with(&StoredClaims::default());
-    let first = store.at(10).execute(&mut Observer::default(), &try_lock("A")).unwrap();
+    let first = store.execute(&mut Observer::default(), &try_lock("A")).unwrap();
     store.execute(&mut Observer::default(), &Operation::Release(first.id)).unwrap();
     let backup = store.record.clone();
-    for now in [11, 12, 63, 64, 65, 1000] {
-        store.record = backup.clone();
+    // The backup also contains its epoch, which may be older than the current one.
+    for (now, epoch) in [(1, 0), (2, 0), (20, 1000), (21, 1000), (22, 0)] {
+        (store.record, store.epoch) = (backup.clone(), epoch * TERM);
         let token = store.at(now).execute(&mut Observer::default(), &try_lock("A")).unwrap().token;
         require(token > last, || format!("{token:?} follows {last:?}"))?;
         last = token;

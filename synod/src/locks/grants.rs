@@ -70,6 +70,12 @@ pub(crate) trait Grants: Send + Sync {
     fn trusting(&self, _is_trusted: bool) -> Option<Arc<dyn Grants>> {
         None
     }
+    /// A time since 1970 after which the grantor of this token has lost no data. The log of a restored cluster begins at the time of the restore
+    /// in microseconds, and grows more slowly than the time. In a cluster that was never restored, tokens are times in 1970.
+    #[cfg(feature = "idgen")]
+    async fn complete_since(&self, _name: &str, token: u64) -> Result<Duration, LockError> {
+        Ok(Duration::from_micros(token))
+    }
     /// Who has a lock.
     async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError>;
     /// A page of the held locks.

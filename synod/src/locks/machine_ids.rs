@@ -159,7 +159,8 @@ async fn start<L: Layout>(
         lock.release().await;
         return Err(LockError::Unreadable(what));
     };
-    let floor = floor.max(outwait_lost_cluster(locks, lock.token()).await);
+    let lost_at = locks.grants.complete_since(&lock.name, lock.token()).await?;
+    let floor = floor.max(outwait_lost_cluster(locks, lost_at).await);
     let ceiling = wanted.plus_time(asked.elapsed()).max(floor.plus(1 << L::SEQUENCE_BITS));
     lock.save(&ceiling.as_u64().to_le_bytes()).await?;
     // Read the elapsed time first, so that a pause between the two readings shortens the TTL instead of lengthening it.
@@ -169,16 +170,12 @@ async fn start<L: Layout>(
 }
 
 /// Returns a floor above the ceilings of a lost cluster, after waiting for the clock to reach that floor. A restored or recovered cluster
-/// doesn't know those ceilings. But its log began at the time of the restore in microseconds, so every token is at least that time. The same
-/// holds for an epoch of a database.
-///
-/// An index grows more slowly than the time, or lags a minute behind it, so this waits only just after a restore. In a cluster that was never restored, tokens are times in 1970.
-async fn outwait_lost_cluster<L: Layout>(locks: &Locks, token: u64) -> Position<L> {
-    let lost_at = Duration::from_micros(token);
-    let mut end = lost_at + LOST_CEILINGS;
+/// doesn't know those ceilings, and neither does a database in a new epoch.
+async fn outwait_lost_cluster<L: Layout>(locks: &Locks, lost_at: Duration) -> Position<L> {
+    let mut end = lost_at.saturating_add(LOST_CEILINGS);
     if !locks.is_exempt {
         // A longer window ends with the lost lease, which is over by now.
-        end = end.max(System.wall().min(lost_at + locks.wanted.term) + MAX_SKEW);
+        end = end.max(System.wall().min(lost_at.saturating_add(locks.wanted.term)) + MAX_SKEW);
     }
     // If the clock is further behind, the generator treats that as a step back.
     let wait = end.saturating_sub(System.wall()).min(LOST_CEILINGS);

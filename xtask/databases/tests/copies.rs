@@ -9,6 +9,8 @@ use crate::judge::{WAIT, soon};
 use crate::server::{Kind, Server};
 
 const TTL: Duration = Duration::from_secs(1);
+/// The guarantees cover a restore that takes more than half of this.
+const RESTORE: Duration = Duration::from_millis(20);
 
 async fn token(locks: &Locks) -> u64 {
     let lock = locks.lock("a").await.unwrap();
@@ -17,29 +19,36 @@ async fn token(locks: &Locks) -> u64 {
     token
 }
 
-/// None of these begins a new epoch. The first server's epoch has just begun, which changes how tokens follow the clock.
+/// None of these begins a new epoch.
 pub(crate) async fn tokens_grow_when_old_values_return(kind: Kind) {
-    for server in [Server::new(kind, &[]).await, Server::old(kind, &[]).await] {
-        let locks = async || kind.locks(server.address, TTL).await;
-        let (survivor, mut last) = (locks().await, token(&locks().await).await);
-        for (sql, command) in [
-            (
-                "delete from synod_locks; insert into synod_locks table backup",
-                "COPY backup synod:locks REPLACE",
-            ),
-            ("delete from synod_locks", "HDEL synod:locks 48"),
-        ] {
-            // This client remembers the value that is about to return.
-            assert!(token(&survivor).await > last);
-            let copy = "drop table if exists backup; create table backup as table synod_locks";
-            server.execute(copy, "COPY synod:locks backup REPLACE").await;
-            for next in [survivor.clone(), locks().await] {
-                last = token(&locks().await).await.max(token(&locks().await).await);
-                server.execute(sql, command).await;
-                assert!(token(&next).await > last, "{sql}");
-            }
+    let server = Server::old(kind, &[]).await;
+    let locks = async || kind.locks(server.address, TTL).await;
+    let (survivor, mut last) = (locks().await, token(&locks().await).await);
+    for (sql, command) in [
+        ("delete from synod_locks; insert into synod_locks table backup", "COPY backup synod:locks REPLACE"),
+        ("delete from synod_locks", "HDEL synod:locks 48"),
+    ] {
+        // This client remembers the value that is about to return.
+        assert!(token(&survivor).await > last);
+        let copy = "drop table if exists backup; create table backup as table synod_locks";
+        server.execute(copy, "COPY synod:locks backup REPLACE").await;
+        for next in [survivor.clone(), locks().await] {
+            last = token(&locks().await).await.max(token(&locks().await).await);
+            server.execute(sql, command).await;
+            tokio::time::sleep(RESTORE).await;
+            assert!(token(&next).await > last, "{sql}");
         }
     }
+}
+
+#[tokio::test]
+async fn tokens_grow_when_an_old_epoch_returns() {
+    let server = soon(Server::old(Kind::Redis, &[])).await;
+    let locks = server.kind.locks(server.address, TTL).await;
+    server.execute("", "RENAME synod:locks backup").await;
+    let last = soon(token(&locks)).await;
+    server.execute("", "RENAME backup synod:locks").await;
+    assert!(soon(token(&locks)).await > last);
 }
 
 #[tokio::test]

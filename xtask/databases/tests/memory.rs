@@ -130,6 +130,24 @@ async fn saved_values_never_block_a_claim() {
 }
 
 #[tokio::test]
+async fn the_claims_of_crashed_processes_make_room() {
+    let (store, mut names) = (Memory::default(), colliding());
+    let (locks, mut held) = (Locks::on(store.clone()).with_ttl(LONG).named("x".repeat(200)), Vec::new());
+    let _full = fill(&locks, &names.next().unwrap()).await;
+    while let Ok(lock) = locks.try_lock(&names.next().unwrap()).await {
+        held.push(lock);
+    }
+    // A process that comes much later isn't refused. It watches those claims, and stores its progress for the next one.
+    let before = store.state.lock().unwrap().0[&0].clone();
+    let later = Locks::on(Memory { later: 2 * LONG, ..store.clone() }).named("x".repeat(210));
+    let name = names.next().unwrap();
+    tokio::select! {
+        answer = later.try_lock(&name) => panic!("{answer:?}"),
+        () = crate::judge::WAIT.until_async(async || store.state.lock().unwrap().0[&0] != before) => {}
+    }
+}
+
+#[tokio::test]
 async fn only_a_trusted_clock_ends_a_lease_at_once() {
     let store = Memory::default();
     let crashed = Locks::on(store.clone()).with_ttl(LONG).with_lock_delay(LONG).lock("a").await.unwrap();

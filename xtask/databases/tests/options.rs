@@ -100,13 +100,20 @@ async fn redis_takes_a_client_and_a_key() {
 #[tokio::test]
 async fn a_pool_conforms_and_may_be_exhausted() {
     let mut server = soon(Server::new(Kind::Postgres, &[])).await;
-    let pool =
-        PgPoolOptions::new().max_connections(1).connect_lazy(&server.kind.url(server.address)).unwrap();
+    server.execute("create schema app", "").await;
+    let pool = PgPoolOptions::new().max_connections(1).after_connect(|connection, _| {
+        Box::pin(async { sqlx::raw_sql("set search_path = app").execute(connection).await.map(drop) })
+    });
+    let url = server.kind.url(server.address);
+    let pool = pool.connect_lazy(&url).unwrap();
     let store = Postgres::connect_with_pool(&pool).await.unwrap();
     let busy = pool.acquire().await.unwrap();
-    let _held = soon(quick(store).lock("a")).await.unwrap();
+    let held = soon(quick(store).lock("a")).await.unwrap();
+    let others = "select pg_terminate_backend(pid) from pg_stat_activity where pid <> pg_backend_pid() and usename = 'synod'";
+    server.execute(others, "").await;
+    held.renew().await.unwrap();
     drop(busy);
-    assert!(is_held(&server.kind.locks(server.address, LONG).await).await);
+    assert!(is_held(&quick(Postgres::builder().table("app.synod_locks").connect(&url).await.unwrap())).await);
     let connect = async || Postgres::builder().table("other").connect_with_pool(&pool).await.unwrap();
     let (one, other) = (connect().await, connect().await);
     assert_eq!(soon(conformance([&one, &other], server.restart())).await, Ok(()));

@@ -10,6 +10,7 @@ mod session;
 mod statements;
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ pub struct Postgres {
     connection: Reconnecting<Box<dyn Session>>,
     statements: Statements,
     first_epoch: FirstEpoch,
+    /// Whether the last swap has timed out at a lock.
+    is_blocked: AtomicBool,
     /// From when on missing tables are created. `None` while they exist.
     create_at: Mutex<Option<Instant>>,
 }
@@ -94,8 +97,9 @@ impl Postgres {
 
     /// Connects through a pool of sqlx 0.9, with its TLS, credentials and `after_connect`. It needs the feature `sqlx-postgres`.
     ///
-    /// The store takes its connection out of the pool, which may open another one in its place. So work that occupies the whole pool doesn't
-    /// keep leases from being renewed.
+    /// The store takes its connection out of the pool, which may open another one in its place. If it has to reconnect while the pool is
+    /// exhausted, it uses the pool's options, and the role and search path of its first connection. So work that occupies the whole pool
+    /// doesn't keep leases from being renewed.
     ///
     /// # Errors
     /// If the server can't be reached, is a standby, or has unsafe settings.
@@ -190,6 +194,7 @@ impl PostgresBuilder {
             connection: Reconnecting::new(connect),
             statements: Statements::new(self.table.as_deref(), self.allows_fsync_off)?,
             first_epoch: FirstEpoch::default(),
+            is_blocked: false.into(),
             create_at: Mutex::new(Some(Instant::now())),
         };
         // Each host has its own timeout.
@@ -213,7 +218,13 @@ impl LockStore for Postgres {
     }
 
     async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError> {
-        match self.query(self.statements.swap(key, read, value)).await {
+        // The server logs each failed statement with its values, so don't repeat them throughout an outage.
+        if self.is_blocked.load(Ordering::Relaxed) {
+            self.query(self.statements.writing(key)).await?;
+        }
+        let row = self.query(self.statements.swap(key, read, value)).await;
+        self.is_blocked.store(row.as_ref().is_err_and(|it| it.is(LOCK_NOT_AVAILABLE)), Ordering::Relaxed);
+        match row {
             Ok(row) => Ok(row == [Some("1".to_owned())]),
             Err(failure) if failure.is(UNDEFINED_TABLE) => Ok(false),
             Err(failure) => Err(failure.into()),

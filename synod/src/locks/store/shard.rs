@@ -21,6 +21,8 @@ use crate::locks::grants::unavailable;
 const MAX_CONFLICTS: u32 = 16;
 /// For how long after a read an update begins with the value that this process has written last.
 const GUESS_AGE: Duration = Duration::from_secs(10);
+/// The slowest read that serves for that. Tokens then lag behind the store's clock by its duration, which matters if that value is restored.
+const GUESS_ERROR: Duration = Duration::from_millis(10);
 /// The largest value that is kept for that, in bytes.
 const GUESS_SIZE: usize = 4096;
 
@@ -89,7 +91,8 @@ impl Shard {
                     known.observer.stored(sent, *claim);
                 }
                 let is_contended = !Queues::update(&mut known.queues, &record).is_empty();
-                if conflicts == 0 && !is_contended && value.len() <= GUESS_SIZE {
+                let is_exact = read.moment.client.fastest_since(read.sent) <= GUESS_ERROR;
+                if conflicts == 0 && !is_contended && is_exact && value.len() <= GUESS_SIZE {
                     read.stored.value = Some(value);
                     known.guess = Some(read);
                 }
@@ -138,21 +141,29 @@ impl Known {
         let mut contents = Contents::decode(key_of(target.name), stored.value.as_deref())?;
         let before = contents.record.clone();
         self.observe(target, &mut contents.record, now);
-        let answer = change(&mut self.observer, &mut contents, now);
-        // Write even after a refusal if other leases have changed, because a lock delay begins only when the expiry is stored.
-        if answer.is_err() && contents.record == before {
-            return Ok((answer, None));
-        }
-        contents.saved.forget_deleted(contents.record.table());
-        let value = contents.encode()?;
-        if answer.is_ok() && value.len() > stored.value.as_ref().map_or(0, Vec::len) {
-            let capacity = target.store.capacity();
-            if let Err(refused) = check_growth(&contents, target.name, effect, value.len(), capacity) {
+        let observed = contents.record.clone();
+        let mut answer = change(&mut self.observer, &mut contents, now);
+        if answer.is_ok() {
+            contents.saved.forget_deleted(contents.record.table());
+            let (value, capacity) = (contents.encode()?, target.store.capacity());
+            let has_grown = value.len() > stored.value.as_ref().map_or(0, Vec::len);
+            match check_growth(&contents, target.name, effect, value.len(), capacity)
+                .err()
+                .filter(|_| has_grown)
+            {
+                None => return Ok((answer, Some((contents.record, value)))),
                 // The claims of crashed processes take room until somebody has watched them.
-                let waits = effect == Effect::Claims && has_overdue_claims(&contents.record, now);
-                return Ok((Err(if waits { CasError::NotYet } else { refused.into() }), None));
+                Some(_) if effect == Effect::Claims && has_overdue_claims(&observed, now) => {
+                    (answer, contents.record) = (Err(CasError::NotYet), observed);
+                }
+                Some(refused) => return Ok((Err(refused.into()), None)),
             }
         }
+        // Write even after a refusal if other leases have changed, because a lock delay begins only when the expiry is stored.
+        if contents.record == before {
+            return Ok((answer, None));
+        }
+        let value = contents.encode()?;
         Ok((answer, Some((contents.record, value))))
     }
 

@@ -140,6 +140,11 @@ impl Grants for Shards {
         Some(Arc::new(Self { is_trusted, ..self.clone() }))
     }
 
+    #[cfg(feature = "idgen")]
+    async fn complete_since(&self, name: &str, _token: u64) -> Result<Duration, LockError> {
+        Ok(self.look(key_of(name)).await?.1.epoch)
+    }
+
     async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError> {
         let (Contents { record, .. }, now) = self.look(key_of(name)).await?;
         let running = holders(record.table(), name).into_iter().filter(|it| !record.seems_over(it.id, now));

@@ -195,11 +195,11 @@ synod_plant::faults! {
 
     /// Continues the tokens of the record that is left.
     NoFloor = "no-floor" breaks "a store that loses writes never has two holders"
-        edit("cas::next_index", "young.max(now.store.saturating_sub(TOKEN_LAG))", "young.min(Duration::ZERO)");
+        edit("cas::next_index", "now.store.max(now.epoch)", "now.epoch * 0");
 
-    /// Raises tokens only when an epoch begins, or when it is a minute old.
+    /// Raises tokens only when an epoch begins.
     EpochFloor = "epoch-floor" breaks "tokens grow when an old record returns"
-        edit("cas::next_index", "young.max(", "young.min(now.epoch).max(");
+        edit("cas::next_index", "now.store.max(now.epoch)", "now.epoch");
 
     /// Keeps in memory how long a lease has been watched.
     WatchAlone = "watch-alone" breaks "short-lived clients end a lease together, and never early"

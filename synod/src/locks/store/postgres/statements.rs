@@ -32,6 +32,10 @@ const NOW: &str = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
 /// acknowledged write may be lost.
 const DURABLY: &str = "select set_config('synchronous_commit', 'on', true) where current_setting('synchronous_commit') = 'off';";
 
+/// Whether this database has an enabled subscription. Before PostgreSQL 14, only a superuser can see which tables are its own.
+const SUBSCRIBES: &str = "exists (select from pg_subscription
+    where subenabled and subdbid = (select oid from pg_database where datname = current_database()))";
+
 /// A large row is sent before its transaction ends. If the network drops it silently, the store's lock for reads must not stay taken.
 const SEND_IN_TIME: &str = "set_config('tcp_user_timeout', '5s', true)";
 
@@ -94,8 +98,7 @@ impl Statements {
                 (select began::text from {epochs} where server = {server}), {NOW}::text,
                 (select 'older' from {epochs} where server <> ({server}) limit 1),
                 case when pg_is_in_recovery() then 'standby' when not {syncs} then 'fsync'
-                    when exists (select from pg_subscription_rel join pg_subscription s on s.oid = srsubid
-                        where subenabled and srrelid in {tables}) then 'subscriber'
+                    when exists (select from pg_subscription_rel where srrelid in {tables}) and {SUBSCRIBES} then 'subscriber'
                     else (select max(case when relpersistence <> 'p' then 'unlogged' when not relhasindex then 'no key' end)
                         from pg_class where oid in {tables}) end,
                 (select {SEND_IN_TIME} from {locks} where key = {key} and octet_length(value) > 2048)",
@@ -152,7 +155,8 @@ impl Statements {
         format!("{} {}", self.writing(0), self.create)
     }
 
-    fn writing(&self, key: u8) -> String {
+    /// Takes the advisory locks for a write of this key.
+    pub(super) fn writing(&self, key: u8) -> String {
         let lane = key % LANES;
         format!(
             "{} select pg_advisory_xact_lock(hashtext('synod_locks'), {lane}); {DURABLY}",
@@ -202,7 +206,7 @@ fn explain(problem: &str) -> LockError {
     match problem {
         "standby" => temporary(STANDBY),
         "subscriber" => temporary(
-            "a subscription copies the locks from another server, which can grant them too: use that server, or disable the subscription",
+            "a subscription copies the locks from another server, which can grant them too: use that server, or disable or drop the subscription",
         ),
         "no key" => {
             temporary("a table of the locks has no primary key: add it, unless a restore is still running")
@@ -217,7 +221,7 @@ fn explain(problem: &str) -> LockError {
 }
 
 /// A string constant that means the same with any `standard_conforming_strings`.
-fn literal(text: &str) -> String {
+pub(super) fn literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
