@@ -1,22 +1,32 @@
 ------------------------------- MODULE SwimValues -------------------------------
 (* One key of the values that gossiping members share. A write takes the next version after the one that its member knows.
-   A member that has restarted knows none, so its write would lose against an older one. Two rules prevent that:
+   A member that has restarted or is cut off may not know the latest one, so its write would lose against an older one.
+   Three rules prevent that:
 
    - A member holds back its writes until it has synced with another member, and only then gives them a version.
    - A member that hears a value of its own earlier process repeats its latest write with a higher version.
+   - So does a member whose write would be replaced by one that is known to be older. Values travel with their age.
+
+   A deletion is a write that leaves a tombstone. A member may drop its tombstones up to a version, its floor. From then on it
+   answers a value at or below the floor with a tombstone, unless it has that key. It takes over the floor of another member
+   only if both have the same live values.
 
    The operators in the code:
 
-   - `Set`: `Gossip::write`
+   - `Write`: `Gossip::write`
    - `Hear`: `Gossip::learn_value` and `Gossip::release_if_synced`
+   - `Purge`: `Store::purge`
+   - `Adopt`: `Store::adopt_floor`
 
-   Differences from the code: a sync is one step and never times out, and there are no members' states. *)
+   Differences from the code: a sync is one step and never times out, ages are exact, and there are no members' states. *)
 EXTENDS Naturals
 
 CONSTANTS
     Members,        \* Numbers, because the higher id wins a tie.
-    Writes,         \* How often a member sets the key.
+    Writes,         \* How often a member sets or deletes the key.
     Restarts,       \* How often a member restarts, and so loses its memory.
+    HasAges,        \* False for messages of earlier releases.
+    Deletes,        \* Whether members delete keys.
     Fault           \* "none", or a mistake that the invariants must find.
 
 VARIABLES
@@ -24,38 +34,84 @@ VARIABLES
     written,        \* The latest write of each running process, or 0.
     held,           \* Whether that write is held back.
     synced,         \* Whether the process has synced with another one.
+    floor,          \* The version up to which the process has dropped tombstones.
+    deletions,      \* The writes that are deletions.
+    buried,         \* The highest version of a tombstone that the process has had.
     obsolete,       \* Values that all others had when a process that hadn't synced wrote a new one.
     writes, restarts
 
-vars == <<entry, written, held, synced, obsolete, writes, restarts>>
+vars == <<entry, written, held, synced, floor, deletions, buried, obsolete, writes, restarts>>
 
+Nobody == 99        \* The writer of a tombstone. It wins every tie.
 None == [version |-> 0, by |-> 0, value |-> 0]
-After(old, n, value) == [version |-> old.version + 1, by |-> n, value |-> value]
+IsLive(e) == e.by \in Members
+Live(e) == IF IsLive(e) THEN e ELSE None
+Max(a, b) == IF a > b THEN a ELSE b
+
+After(old, n, value, isDeletion) ==
+    [version |-> Max(old.version, floor[n]) + 1,
+     by |-> IF isDeletion THEN Nobody ELSE n, value |-> value]
 
 (* The code breaks the last tie by the bytes of the values. Here the worst happens: the older value wins. *)
 Replaces(a, b) ==
     \/ a.version > b.version
-    \/ a.version = b.version /\ (a.by > b.by \/ (a.by = b.by /\ a.value < b.value))
+    \/ a.version = b.version /\ (a.by > b.by \/ (a.by = b.by /\ IsLive(a) /\ a.value < b.value))
 
-Set(n) ==
+Put(n, e) ==
+    /\ entry' = [entry EXCEPT ![n] = IF e.by = Nobody /\ e.version <= floor[n] THEN None ELSE e]
+    /\ buried' = [buried EXCEPT ![n] = IF e.by = Nobody THEN Max(@, e.version) ELSE @]
+
+Write(n, isDeletion) ==
     /\ writes < Writes
     /\ writes' = writes + 1
     /\ written' = [written EXCEPT ![n] = writes']
+    /\ deletions' = IF isDeletion THEN deletions \cup {writes'} ELSE deletions
     /\ IF synced[n] \/ Fault = "write-at-once"
-       THEN entry' = [entry EXCEPT ![n] = After(@, n, writes')] /\ UNCHANGED held
-       ELSE held' = [held EXCEPT ![n] = TRUE] /\ UNCHANGED entry
+       THEN Put(n, After(entry[n], n, writes', isDeletion)) /\ UNCHANGED held
+       ELSE held' = [held EXCEPT ![n] = TRUE] /\ UNCHANGED <<entry, buried>>
     /\ obsolete' = obsolete \cup {value \in 1..writes : ~synced[n] /\ \A m \in Members \ {n} : entry[m].value = value}
-    /\ UNCHANGED <<synced, restarts>>
+    /\ UNCHANGED <<synced, floor, restarts>>
+
+IsPurged(n, e) == IsLive(e) /\ entry[n] = None /\ e.version <= floor[n] /\ Fault # "no-floor"
+
+(* What n gets when it syncs with m. The age of a tombstone that stands for a dropped one is that of the floor. The worst
+   case is a floor that is younger than every write. *)
+Told(n, m) ==
+    IF IsPurged(m, entry[n]) THEN [version |-> entry[n].version, by |-> Nobody, value |-> Writes + 1]
+    ELSE IF IsPurged(n, entry[m]) THEN None
+    ELSE entry[m]
 
 Hear(n, m) ==
     /\ m # n
-    /\ LET is_new == Replaces(entry[m], entry[n])
-           newest == IF is_new THEN entry[m] ELSE entry[n]
-           is_own == is_new /\ entry[m].by = n /\ written[n] > 0 /\ Fault # "believe-earlier-process"
-       IN entry' = [entry EXCEPT ![n] = IF held[n] \/ is_own THEN After(newest, n, written[n]) ELSE newest]
+    /\ LET heard == Told(n, m)
+           is_new == Replaces(heard, entry[n])
+           newest == IF is_new THEN heard ELSE entry[n]
+           is_own == heard.by = n /\ Fault # "believe-earlier-process"
+           is_older == HasAges /\ entry[n].value = written[n] /\ heard.value < written[n] /\ Fault # "ignore-ages"
+           repeats == held[n] \/ (is_new /\ written[n] > 0 /\ (is_own \/ is_older))
+       IN Put(n, IF repeats THEN After(newest, n, written[n], written[n] \in deletions) ELSE newest)
     /\ held' = [held EXCEPT ![n] = FALSE]
     /\ synced' = [synced EXCEPT ![n] = TRUE]
-    /\ UNCHANGED <<written, obsolete, writes, restarts>>
+    /\ UNCHANGED <<written, floor, deletions, obsolete, writes, restarts>>
+
+Raise(n, version) ==
+    /\ floor' = [floor EXCEPT ![n] = version]
+    /\ IF entry[n].by = Nobody /\ entry[n].version <= version
+       THEN entry' = [entry EXCEPT ![n] = None] /\ written' = [written EXCEPT ![n] = 0]
+       ELSE UNCHANGED <<entry, written>>
+    /\ UNCHANGED <<held, synced, deletions, buried, obsolete, writes, restarts>>
+
+(* The tombstones of other keys raise the floor too. In the code, a tombstone stays for many periods. Here that means that
+   the member has heard of the key by then. *)
+Purge(n) ==
+    /\ Deletes /\ synced[n] /\ floor[n] < Writes
+    /\ entry[n] # None
+    /\ Raise(n, floor[n] + 1)
+
+Adopt(n, m) ==
+    /\ floor[m] > floor[n]
+    /\ Live(entry[n]) = Live(entry[m]) \/ Fault = "adopt-any-floor"
+    /\ Raise(n, floor[m])
 
 (* A write that nobody has heard of is lost, so the value before it may stay. *)
 Restart(n) ==
@@ -65,19 +121,26 @@ Restart(n) ==
     /\ written' = [written EXCEPT ![n] = 0]
     /\ held' = [held EXCEPT ![n] = FALSE]
     /\ synced' = [synced EXCEPT ![n] = FALSE]
+    /\ floor' = [floor EXCEPT ![n] = 0]
+    /\ buried' = [buried EXCEPT ![n] = 0]
     /\ obsolete' = {}
-    /\ UNCHANGED writes
+    /\ UNCHANGED <<deletions, writes>>
 
 Init ==
     /\ entry = [n \in Members |-> None]
     /\ written = [n \in Members |-> 0]
     /\ held = [n \in Members |-> FALSE]
     /\ synced = [n \in Members |-> FALSE]
+    /\ floor = [n \in Members |-> 0]
+    /\ deletions = {}
+    /\ buried = [n \in Members |-> 0]
     /\ obsolete = {}
     /\ writes = 0
     /\ restarts = 0
 
-Next == \E n \in Members : Set(n) \/ Restart(n) \/ \E m \in Members : Hear(n, m)
+Next == \E n \in Members :
+    \/ Write(n, FALSE) \/ (Deletes /\ Write(n, TRUE)) \/ Restart(n) \/ Purge(n)
+    \/ \E m \in Members : Hear(n, m) \/ Adopt(n, m)
 
 Spec == Init /\ [][Next]_vars
 
@@ -90,6 +153,15 @@ OwnLaterWriteWins ==
     IsSettled => \A n \in Members : (entry[n].by = n /\ written[n] > 0) => entry[n].value = written[n]
 
 (* Nor on a value that all others had before a new process wrote. With more than two members, the process might sync with
-   another new one, so this is checked for two. *)
+   another new one, so without ages this holds only for two. *)
 NewcomersWriteWins == IsSettled => \A n \in Members : entry[n].value \notin obsolete
+
+(* With ages, they settle on the last write of all, unless its process has ended. *)
+LastWriteWins == IsSettled => \A n \in Members : (writes > 0 /\ written[n] = writes) => entry[n].value = writes
+
+(* A process never again has a version that it knew to be deleted, also after it has dropped the tombstone. *)
+DeletedStaysDeleted == \A n \in Members : IsLive(entry[n]) => entry[n].version > buried[n]
+
+(* If nobody has deleted the key, nobody takes it for deleted. *)
+OnlyDeletedKeysVanish == deletions = {} => \A n \in Members : buried[n] = 0
 =================================================================================
