@@ -206,6 +206,7 @@ impl Registers {
         let shutdown = server.shutdown.clone();
         let serving = endpoint.as_ref().map(|it| tokio::spawn(serve(it.ports().clients(), server)));
         let (ended, running) = watch::channel(());
+        let transport = peers.clone();
         let task = tokio::spawn(async move {
             let mut following = std::pin::pin!(following);
             let lost = tokio::select! {
@@ -220,6 +221,7 @@ impl Registers {
                 drop(serving.await);
                 endpoint.close().await;
             }
+            transport.closed().await;
             finish(syncing).await;
             drop(ended);
             lost
@@ -321,7 +323,7 @@ impl Registers {
         self.address
     }
 
-    /// Stops the node. Afterwards, its directory can be opened again.
+    /// Stops the node. Afterwards, its port is free and its directory can be opened again.
     pub async fn stop(&self) {
         self.node.stop().await;
         // Nothing is ever sent: this ends when the other side is dropped.

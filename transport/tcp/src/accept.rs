@@ -26,6 +26,7 @@ use crate::network::{Listener, Stream};
 use crate::options::TcpOptions;
 use crate::peek::Peekable;
 use crate::status::Status;
+use crate::tasks::Tasks;
 #[cfg(feature = "tls")]
 use crate::{role::Role, tls::TlsMode};
 
@@ -107,7 +108,8 @@ impl Acceptor {
     /// neither keep peers out nor interrupt their handshakes.
     pub(crate) async fn run(self: Arc<Self>, mut listener: Source) {
         let limit = self.options.max_handshakes;
-        let (mut handshakes, mut waiting) = (Pool::new(limit), Pool::new(limit));
+        let (mut handshakes, mut waiting) =
+            (Pool::new(limit, &self.status.tasks), Pool::new(limit, &self.status.tasks));
         loop {
             let evicted = tokio::select! {
                 biased;
@@ -381,11 +383,12 @@ struct Pool<T> {
     /// Oldest first.
     running: VecDeque<(AbortHandle, SocketAddr)>,
     limit: usize,
+    all: Tasks,
 }
 
 impl<T: Send + 'static> Pool<T> {
-    fn new(limit: usize) -> Self {
-        Self { tasks: JoinSet::new(), running: VecDeque::new(), limit }
+    fn new(limit: usize, all: &Tasks) -> Self {
+        Self { tasks: JoinSet::new(), running: VecDeque::new(), limit, all: all.clone() }
     }
 
     fn is_full(&mut self) -> bool {
@@ -400,7 +403,7 @@ impl<T: Send + 'static> Pool<T> {
         task: impl Future<Output = T> + Send + 'static,
     ) -> Option<SocketAddr> {
         let oldest = if self.is_full() { self.running.pop_front() } else { None };
-        self.running.push_back((self.tasks.spawn(task), address));
+        self.running.push_back((self.tasks.spawn(self.all.track(task)), address));
         let (task, address) = oldest?;
         task.abort();
         Some(address)

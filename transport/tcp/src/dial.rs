@@ -31,7 +31,7 @@ use crate::status::Status;
 /// The queues to a peer in the order of [`Class::ALL`], and the tasks that send their frames. Dropping this ends the tasks.
 pub(crate) struct Outgoing {
     queues: [Arc<SendQueue>; 3],
-    pub(crate) tasks: JoinSet<()>,
+    _tasks: JoinSet<()>,
 }
 
 impl Outgoing {
@@ -49,14 +49,15 @@ impl Outgoing {
         let queues = Class::ALL.map(|class| Arc::new(SendQueue::new(peer, class, frames, bytes)));
         let mut tasks = JoinSet::new();
         for (queue, alarm) in queues.iter().zip(Alarm::for_each_class()) {
-            let (queue, options, status) = (Arc::clone(queue), Arc::clone(options), Arc::clone(status));
+            let (queue, options) = (Arc::clone(queue), Arc::clone(options));
             let (route, guard) = (Arc::clone(route), Arc::clone(guard));
             let connector =
                 Connector { peer, class: queue.class, route, options: Arc::clone(&options), guard };
             let down = (queue.class == Class::Control).then(|| down.clone());
-            tasks.spawn_on(Dialler { queue, connector, options, status, down }.run(alarm), runtime);
+            let dialler = Dialler { queue, connector, options, status: Arc::clone(status), down };
+            tasks.spawn_on(status.tasks.track(dialler.run(alarm)), runtime);
         }
-        Self { queues, tasks }
+        Self { queues, _tasks: tasks }
     }
 
     pub(crate) fn queue(&self, class: Class) -> &Arc<SendQueue> {

@@ -26,6 +26,7 @@ mod send_queue;
 mod senders;
 mod status;
 mod sync;
+mod tasks;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod testing;

@@ -12,6 +12,7 @@ use crate::error::{ConnectionError, TcpError};
 use crate::guard::Guard;
 use crate::inbound::Incoming;
 use crate::options::TcpOptions;
+use crate::tasks::Tasks;
 
 /// Changes the peers of a [`TcpTransport`](crate::TcpTransport), from any thread and while a node's driver owns it.
 ///
@@ -25,6 +26,7 @@ pub struct Peers {
     pub(crate) options: Arc<TcpOptions>,
     pub(crate) admission: Arc<Admission<Incoming, Outgoing>>,
     pub(crate) guard: Arc<Guard>,
+    pub(crate) tasks: Tasks,
 }
 
 impl Peers {
@@ -90,6 +92,11 @@ impl Peers {
     /// All peers and their addresses, including those that this node has learned. A peer that has only a name is missing.
     pub fn list(&self) -> BTreeMap<NodeId, SocketAddr> {
         self.admission.peers()
+    }
+
+    /// Waits until the transport was shut down or dropped, and all its tasks have ended.
+    pub async fn closed(&self) {
+        self.tasks.ended().await;
     }
 }
 

@@ -7,6 +7,7 @@ use synod_transport::net::Class;
 
 use crate::error::ConnectionError;
 use crate::sync::{Mutex, MutexGuard, Notify};
+use crate::tasks::Tasks;
 
 /// Counters since the start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -60,11 +61,12 @@ impl State {
 pub(crate) struct Status {
     state: Mutex<State>,
     changed: Notify,
+    pub(crate) tasks: Tasks,
 }
 
 impl Status {
     pub(crate) fn new() -> Self {
-        Self { state: Mutex::new(State::default()), changed: Notify::new() }
+        Self { state: Mutex::new(State::default()), changed: Notify::new(), tasks: Tasks::default() }
     }
 
     pub(crate) fn stats(&self) -> Stats {

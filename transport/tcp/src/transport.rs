@@ -8,8 +8,7 @@ use synod_transport::ids::NodeId;
 use synod_transport::net::{Class, Closed, Frame, Inbound, Received, SendError, Transport};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use tokio::sync::{mpsc, watch};
 
 use crate::accept::{Acceptor, Source};
 use crate::admission::{Admission, PeerConnection as _};
@@ -24,6 +23,7 @@ use crate::options::TcpOptions;
 use crate::peers::Peers;
 use crate::senders::Senders;
 use crate::status::{Stats, Status};
+use crate::tasks::Owned;
 
 /// How many liveness checks may wait for the receiver. Further ones get the answer "not stalled", because the receiver is evidently slow.
 const QUESTIONS: usize = 256;
@@ -35,19 +35,21 @@ const QUESTIONS: usize = 256;
 /// - Send and receive: the traits [`Transport`] and [`Inbound`]
 /// - Observe: [`stats`](Self::stats), [`last_error`](Self::last_error), [`is_connected`](Self::is_connected),
 ///   [`wait_for`](Self::wait_for)
-/// - End: [`shutdown`](Self::shutdown), or drop it
+/// - End: [`shutdown`](Self::shutdown), or drop it. Both free the port at once.
 pub struct TcpTransport {
     options: Arc<TcpOptions>,
     admission: Arc<Admission<Incoming, Outgoing>>,
     status: Arc<Status>,
     guard: Arc<Guard>,
-    acceptor: JoinSet<()>,
+    acceptor: Option<Owned>,
     incoming: Vec<Incoming>,
     senders: Senders,
     suspects: Suspects,
     questions: mpsc::Receiver<Question>,
     turn: usize,
     closed: bool,
+    /// Keeps [`Peers::closed`] waiting. It is the last field, so the sockets are closed before.
+    open: Option<watch::Receiver<()>>,
 }
 
 impl TcpTransport {
@@ -102,10 +104,11 @@ impl TcpTransport {
             warnings: Mutex::default(),
         };
         let mut transport = Self {
+            open: Some(status.tasks.hold()),
             admission,
             status,
             guard,
-            acceptor: JoinSet::new(),
+            acceptor: None,
             incoming: Vec::new(),
             senders: Senders::default(),
             suspects,
@@ -117,7 +120,8 @@ impl TcpTransport {
         for (&peer, &address) in &transport.options.peers {
             transport.peers().set(peer, address)?;
         }
-        transport.acceptor.spawn(Arc::new(acceptor).run(listener));
+        transport.acceptor =
+            Some(Owned::spawn(&transport.status.tasks, Box::pin(Arc::new(acceptor).run(listener))));
         Ok(transport)
     }
 
@@ -132,6 +136,7 @@ impl TcpTransport {
             options: Arc::clone(&self.options),
             admission: Arc::clone(&self.admission),
             guard: Arc::clone(&self.guard),
+            tasks: self.status.tasks.clone(),
         }
     }
 
@@ -181,10 +186,9 @@ impl TcpTransport {
         let senders = self.admission.close();
         self.incoming.clear();
         self.senders = Senders::default();
-        self.acceptor.shutdown().await;
-        for mut sender in senders {
-            sender.tasks.shutdown().await;
-        }
+        drop(senders);
+        (self.acceptor, self.open) = (None, None);
+        self.status.tasks.ended().await;
     }
 
     /// Takes new connections from the acceptor, and closes those of removed peers.

@@ -5,6 +5,7 @@ mod common;
 mod compat_api;
 mod conformance;
 mod connections;
+mod ending;
 mod handshake;
 #[path = "../../../xtask/kit/nodes/log.rs"]
 mod log;
