@@ -1,9 +1,11 @@
 //! Accepts TCP connections. Each brings one large frame.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::task::Poll;
 use std::time::Duration;
 
 use synod_transport::net::Received;
@@ -30,9 +32,29 @@ pub(crate) struct Arrived {
 /// Held by a connection until its frame is being read.
 type Slot = Arc<()>;
 
+/// A listener that its owner can close at once, although a task waits for connections.
+#[derive(Clone)]
+pub(crate) struct Listener(Arc<Mutex<Option<TcpListener>>>);
+
+impl Listener {
+    pub(crate) fn new(listener: TcpListener) -> Self {
+        Self(Arc::new(Mutex::new(Some(listener))))
+    }
+
+    pub(crate) fn close(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    /// Waits for ever once the listener is closed.
+    async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        poll_fn(|cx| lock().as_ref().map_or(Poll::Pending, |it| it.poll_accept(cx))).await
+    }
+}
+
 /// Accepts connections until the task is aborted. That also ends the connections.
-pub(crate) async fn accept(listener: TcpListener, shared: Arc<Shared>, arrived: UnboundedSender<Arrived>) {
-    let Shared { options, counters, .. } = &*shared;
+pub(crate) async fn accept(listener: Listener, shared: Arc<Shared>, arrived: UnboundedSender<Arrived>) {
+    let Shared { options, counters, peers, .. } = &*shared;
     let transfers = Transfers::new(options.max_transfers);
     let mut waiting: VecDeque<(Weak<()>, AbortHandle)> = VecDeque::new();
     let mut connections = JoinSet::new();
@@ -57,7 +79,7 @@ pub(crate) async fn accept(listener: TcpListener, shared: Arc<Shared>, arrived: 
         let weak = Arc::downgrade(&slot);
         let (shared, transfers, arrived) = (Arc::clone(&shared), transfers.clone(), arrived.clone());
         let incoming = Incoming { shared, transfers, arrived };
-        waiting.push_back((weak, connections.spawn(incoming.run(stream, source, slot))));
+        waiting.push_back((weak, connections.spawn(peers.track(incoming.run(stream, source, slot)))));
     }
 }
 

@@ -3,6 +3,7 @@
 mod error;
 mod incoming;
 mod keys;
+mod mismatch;
 mod options;
 mod outgoing;
 mod packet;
@@ -17,6 +18,7 @@ mod transport;
 
 pub use error::UdpError;
 pub use keys::Keys;
+pub use mismatch::Mismatch;
 pub use options::{UdpOptions, Unauthenticated};
 pub use packet::OVERHEAD_BYTES;
 pub use peers::Peers;

@@ -34,7 +34,8 @@ impl Outgoing {
         let lane = (to, class);
         if self.queues.push(lane, frame)? {
             while self.tasks.try_join_next().is_some() {}
-            self.tasks.spawn_on(Arc::clone(&self.queues).send_all(lane), &self.runtime);
+            let task = self.queues.shared.peers.track(Arc::clone(&self.queues).send_all(lane));
+            self.tasks.spawn_on(task, &self.runtime);
         }
         Ok(())
     }

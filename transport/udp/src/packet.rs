@@ -49,6 +49,13 @@ pub(crate) fn open<'a>(
     Some((NodeId::new(u64::from_le_bytes(*from)), class, frame))
 }
 
+/// The tag of a packet that has the form of a datagram, whether it is right or not.
+pub(crate) fn tag_of(packet: &[u8]) -> Option<&[u8; TAG_BYTES]> {
+    let (signed, tag) = packet.split_last_chunk()?;
+    let ([VERSION, class, ..], _) = signed.split_first_chunk::<HEADER_BYTES>()? else { return None };
+    Class::from_number(*class).map(|_| tag)
+}
+
 #[cfg(test)]
 mod tests {
     use synod_transport::rng::Rng;

@@ -1,8 +1,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use synod_transport::ids::NodeId;
+use tokio::sync::watch;
 
 use crate::error::UdpError;
 use crate::options::UdpOptions;
@@ -20,6 +22,8 @@ use crate::options::UdpOptions;
 pub struct Peers {
     options: Arc<UdpOptions>,
     addresses: Arc<Mutex<Addresses>>,
+    /// The transport and each of its tasks hold a receiver. Nothing is ever sent.
+    running: Arc<AssertUnwindSafe<watch::Sender<()>>>,
 }
 
 #[derive(Default, Debug)]
@@ -39,7 +43,8 @@ impl Addresses {
 impl Peers {
     pub(crate) fn new(options: Arc<UdpOptions>) -> Self {
         let addresses = Addresses { configured: options.peers.clone(), ..Addresses::default() };
-        Self { options, addresses: Arc::new(Mutex::new(addresses)) }
+        let running = Arc::new(AssertUnwindSafe(watch::Sender::new(())));
+        Self { options, addresses: Arc::new(Mutex::new(addresses)), running }
     }
 
     /// Adds a peer, or changes its address. The id can also be an alias of your choice, for example to contact a node whose id
@@ -66,6 +71,30 @@ impl Peers {
     pub fn get(&self, peer: NodeId) -> Option<SocketAddr> {
         let addresses = self.lock();
         addresses.configured.get(&peer).copied().or_else(|| addresses.source(peer))
+    }
+
+    /// Where the last frame of this peer came from, unless that is the address that you have set.
+    pub fn learned(&self, peer: NodeId) -> Option<SocketAddr> {
+        self.lock().source(peer)
+    }
+
+    /// Waits until the transport was shut down or dropped, and all its tasks have ended.
+    pub async fn closed(&self) {
+        self.running.closed().await;
+    }
+
+    /// [`closed`](Self::closed) waits until the result is dropped.
+    pub(crate) fn hold_open(&self) -> watch::Receiver<()> {
+        self.running.subscribe()
+    }
+
+    /// Makes [`closed`](Self::closed) wait for a task.
+    pub(crate) fn track<F: Future<Output = ()>>(&self, task: F) -> impl Future<Output = ()> + use<F> {
+        let open = self.hold_open();
+        async move {
+            task.await;
+            drop(open);
+        }
     }
 
     /// Where to send a datagram.

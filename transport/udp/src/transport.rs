@@ -12,10 +12,12 @@ use tokio::io::ReadBuf;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::{broadcast, watch};
 use tokio::task::JoinSet;
 
 use crate::error::UdpError;
-use crate::incoming::{Arrived, accept};
+use crate::incoming::{Arrived, Listener, accept};
+use crate::mismatch::{Mismatch, Mismatches};
 use crate::options::UdpOptions;
 use crate::outgoing::Outgoing;
 use crate::packet::{OVERHEAD_BYTES, open, seal};
@@ -35,12 +37,13 @@ const READS_PER_POLL: usize = 1024;
 /// - Set up: [`bind`](Self::bind)
 /// - Change peers while a node runs: [`peers`](Self::peers)
 /// - Send and receive: the traits [`Transport`] and [`Inbound`]
-/// - Observe: [`stats`](Self::stats)
-/// - End: [`shutdown`](Self::shutdown), or drop it
+/// - Observe: [`stats`](Self::stats), [`mismatches`](Self::mismatches)
+/// - End: [`shutdown`](Self::shutdown), or drop it. Both free the port at once.
 pub struct UdpTransport {
     shared: Arc<Shared>,
     /// `None` after the shutdown.
     socket: Option<UdpSocket>,
+    listener: Listener,
     outgoing: Outgoing,
     acceptor: JoinSet<()>,
     arrived: UnboundedReceiver<Arrived>,
@@ -49,6 +52,9 @@ pub struct UdpTransport {
     /// The last datagram that was received, and space for longer ones.
     read: Vec<u8>,
     turn: usize,
+    mismatches: Mismatches,
+    /// Keeps [`Peers::closed`] waiting. It is the last field, so the sockets are closed before.
+    open: Option<watch::Receiver<()>>,
 }
 
 impl UdpTransport {
@@ -65,15 +71,19 @@ impl UdpTransport {
         let shared = Arc::new(Shared::new(options));
         let (sender, arrived) = unbounded_channel(); // holds at most `max_transfers` frames per class
         let mut acceptor = JoinSet::new();
-        acceptor.spawn(accept(listener, Arc::clone(&shared), sender));
+        let listener = Listener::new(listener);
+        acceptor.spawn(shared.peers.track(accept(listener.clone(), Arc::clone(&shared), sender)));
         Ok(Self {
             socket: Some(socket),
+            listener,
             outgoing: Outgoing::new(Arc::clone(&shared), Handle::current()),
             acceptor,
             arrived,
             sent: Vec::new(),
             read: vec![0; BUFFER_BYTES],
             turn: 0,
+            mismatches: Mismatches::new(shared.options.keys.is_some(), shared.options.cluster),
+            open: Some(shared.peers.hold_open()),
             shared,
         })
     }
@@ -93,11 +103,20 @@ impl UdpTransport {
         self.shared.counters.get()
     }
 
-    /// Closes all sockets and ends all tasks. Waiting frames are dropped.
+    /// Reports from now on the nodes with other keys or of another cluster, whichever side has sent the datagram. Each address is reported
+    /// once a minute, and at most 16 are. The reports are also logged as warnings.
+    pub fn mismatches(&self) -> broadcast::Receiver<Mismatch> {
+        self.mismatches.subscribe()
+    }
+
+    /// Closes all sockets and waits until all tasks have ended. Waiting frames are dropped.
     pub async fn shutdown(&mut self) {
         self.socket = None;
         self.acceptor.shutdown().await; // wakes the receiver, because nobody can pass it a frame any more
         self.outgoing.shutdown().await;
+        self.listener.close();
+        self.open = None;
+        self.shared.peers.closed().await;
         while self.arrived.try_recv().is_ok() {}
     }
 
@@ -117,7 +136,15 @@ impl UdpTransport {
                 continue;
             };
             match open(buffer.filled(), keys, options.cluster) {
-                None => counters.count(|stats| stats.rejected += 1),
+                None if self.mismatches.take_notice(buffer.filled()) => {}
+                None => {
+                    let notice = self.mismatches.rejected(buffer.filled(), source);
+                    let failed = notice.is_some_and(|notice| socket.try_send_to(&notice, source).is_err());
+                    counters.count(|stats| {
+                        stats.rejected += 1;
+                        stats.send_errors += u64::from(failed);
+                    });
+                }
                 Some((from, ..)) if from == options.id => counters.count(|stats| stats.own_id += 1),
                 Some((from, class, frame)) => {
                     peers.learn(from, source);
@@ -153,6 +180,7 @@ impl Transport for UdpTransport {
             return queued.inspect_err(|_| counters.count(|stats| stats.full += 1));
         }
         seal(&mut self.sent, keys, options.cluster, options.id, class, &frame);
+        self.mismatches.sent(&self.sent, address);
         let sent = socket.try_send_to(&self.sent, address);
         let is_full = sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
         counters.count(|stats| match sent {
@@ -197,6 +225,12 @@ impl Inbound for UdpTransport {
             return Poll::Ready(Ok(out.len() - before));
         }
         Poll::Pending
+    }
+}
+
+impl Drop for UdpTransport {
+    fn drop(&mut self) {
+        self.listener.close();
     }
 }
 

@@ -106,6 +106,29 @@ async fn damaged_and_forged_datagrams_change_nothing_but_a_counter() {
     assert_eq!(b.peers().get(A), Some(wire.local_addr().unwrap()));
 }
 
+#[tokio::test]
+async fn notices_are_few_and_shorter_than_their_cause() {
+    let (wire, mut b) = (UdpSocket::bind(loopback(0)).await.unwrap(), bind(with_key(B, OLD)).await);
+    let (mut reports, begun) = (b.mismatches(), std::time::Instant::now());
+    let shortest = [&[0xD1, 0][..], &[7; 24]].concat();
+    let notice = [&[0xD2, 1][..], &[7; 16]].concat();
+    // Neither another protocol nor a notice about an unknown datagram is answered or reported.
+    let ignored = [&[7; 100], &shortest[..25], &notice];
+    for (count, packet) in (1..).zip(ignored.into_iter().chain([&shortest[..]; 100])) {
+        assert_eq!(reports.is_empty(), count <= 4);
+        wire.send_to(packet, b.local_addr()).await.unwrap();
+        until(&mut b, "a rejection", |stats| stats.rejected == count).await;
+    }
+    let (wire, mut packet, mut notices) = (wire.into_std().unwrap(), [0; 100], 0);
+    while let Ok(len) = wire.recv(&mut packet) {
+        assert_eq!(packet[..len], notice);
+        notices += 1;
+    }
+    assert!((1..=16 * (begun.elapsed().as_secs() + 1)).contains(&notices), "{notices}");
+    assert_eq!(reports.try_recv().unwrap().address(), wire.local_addr().unwrap());
+    assert!(reports.is_empty());
+}
+
 /// The length of a connection's header with its tag.
 const HEADER: usize = 32;
 

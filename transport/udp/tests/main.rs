@@ -3,6 +3,7 @@
 
 mod common;
 mod conformance;
+mod ending;
 mod frames;
 mod keys;
 mod open_files;
