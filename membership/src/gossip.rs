@@ -18,15 +18,18 @@
 //! A driver of your own must send each node's id along with its messages, and pass that id as the sender. An address doesn't identify
 //! a node, because another process may have taken it over.
 
+mod compat;
 mod contact;
 mod learning;
 mod member;
 mod message;
+mod note;
 mod options;
 mod probing;
 mod spread;
 mod state;
 mod step;
+mod store;
 mod sync;
 mod table;
 mod telling;

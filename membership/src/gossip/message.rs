@@ -7,6 +7,7 @@ use synod_transport::trace::Value;
 use synod_transport::wire::{Reader, WireError, Writer};
 
 use super::member::{Member, RANK_BYTES, Rank, State, decode_rank, encode_rank};
+use super::note::Note;
 use super::value::Entry;
 
 /// The length of one line of a digest.
@@ -22,6 +23,8 @@ pub struct Packet {
     pub(super) body: Body,
     pub(super) members: Vec<Rumor>,
     pub(super) values: Vec<Entry>,
+    /// Invariant: it has one age for each value.
+    pub(super) note: Option<Note>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,6 +64,16 @@ impl Packet {
 
     /// The most news in one message.
     const MAX_NEWS: u16 = u16::MAX;
+
+    /// Whether the note has room for the age of another value.
+    pub(super) fn takes_value(&self) -> bool {
+        self.values.len() < Note::MAX_AGES
+    }
+
+    pub(super) fn add_value(&mut self, entry: Entry, age_ns: u64) {
+        self.values.push(entry);
+        self.note.iter_mut().for_each(|note| note.ages_ns.push(age_ns));
+    }
 }
 
 impl Message for Packet {
@@ -75,8 +88,9 @@ impl Message for Packet {
         out.u128(self.cluster.0);
         out.u64(self.fingerprint);
         self.body.encode(out);
-        out.u16(u16::try_from(self.members.len()).unwrap_or(Self::MAX_NEWS));
-        for rumor in self.members.iter().take(Self::MAX_NEWS.into()) {
+        let note = self.note.as_ref().map(|note| Rumor { member: note.to_member(), accuser: None });
+        out.u16(u16::try_from(self.members.len() + note.iter().len()).unwrap_or(Self::MAX_NEWS));
+        for rumor in self.members.iter().chain(&note).take(Self::MAX_NEWS.into()) {
             rumor.member.encode(out);
             if rumor.member.state == State::Suspect {
                 out.u64(rumor.accuser.unwrap_or_default().get());
@@ -102,7 +116,9 @@ impl Message for Packet {
         for _ in 0..from.u16()? {
             values.push(Entry::decode(from)?);
         }
-        Ok(Self { cluster, fingerprint, body, members, values })
+        let note = members.last().and_then(|last| Note::from_member(&last.member, values.len()));
+        members.truncate(members.len() - note.iter().len());
+        Ok(Self { cluster, fingerprint, body, members, values, note })
     }
 
     fn name(&self) -> &'static str {
@@ -124,6 +140,11 @@ impl Message for Packet {
 }
 
 impl Body {
+    /// Whether a message with this body has a note even without values.
+    pub(super) const fn has_note(&self) -> bool {
+        matches!(self, Self::Digest { .. } | Self::Delta { .. })
+    }
+
     /// The number of bytes that [`Body::encode`] writes.
     pub(super) fn encoded_len(&self) -> usize {
         1 + match self {

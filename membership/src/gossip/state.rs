@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use synod_transport::ids::{NodeId, Tag};
+use synod_transport::ids::{Incarnation, NodeId, Tag};
 use synod_transport::machine::Effects;
 use synod_transport::rng::Rng;
 use synod_transport::time::Instant;
@@ -14,8 +14,9 @@ use super::member::{MAX_METADATA, Member, State, Version};
 use super::message::Packet;
 use super::options::Options;
 use super::spread::Spread;
+use super::store::{Dated, Store};
 use super::table::{Change, Table};
-use super::value::{Entry, MAX_KEY, MAX_VALUE};
+use super::value::Entry;
 use crate::detector::Accusations;
 
 /// What an application asks of its node.
@@ -24,8 +25,8 @@ pub enum Command {
     /// Changes what this node says about itself.
     SetMetadata(Bytes),
     /// Sets a value that all nodes will know. After a start, this node sees the value at once, but passes it on only when it has heard
-    /// the key's previous value or has synced with another node, and at the latest ten periods after the first message. So the write replaces
-    /// what the group knew before.
+    /// the key's previous value or has synced with another node, and at the latest ten periods after the first message. If an older write
+    /// turns up later, the node repeats its own. [`Gossip::delete`] removes a key.
     Set {
         /// The key.
         key: Bytes,
@@ -48,7 +49,7 @@ pub enum News {
     Member(Change, Member),
     /// A member is no longer known. It was dead or had left.
     Forgotten(NodeId),
-    /// Another node has set a value.
+    /// Another node has set a value, or has [deleted](Entry::is_deleted) it.
     Value(Entry),
     /// The health of this node, from 0 (good) to 8. The worse it is, the more time the others get to answer. Don't trust this node's
     /// view of the cluster while it isn't 0.
@@ -104,10 +105,10 @@ pub(super) struct Relay {
 /// What this process has written.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Writes {
-    /// The latest value that this process has published for each key. Invariant: each key is in `Gossip::values`.
-    pub(super) latest: BTreeMap<Bytes, Bytes>,
+    /// The latest entry that this process has published for each key. Invariant: each key is in `Gossip::values`.
+    pub(super) latest: BTreeMap<Bytes, Dated>,
     /// Writes that only this node sees. Invariant: empty once `is_synced`, and no key is in `Gossip::values`.
-    pub(super) held: BTreeMap<Bytes, Entry>,
+    pub(super) held: BTreeMap<Bytes, Dated>,
     pub(super) first_contact: Option<Instant>,
     pub(super) is_synced: bool,
 }
@@ -115,7 +116,7 @@ pub(super) struct Writes {
 /// One node of a group whose members test each other and spread the news.
 ///
 /// - Create it with [`Gossip::new`], and let a driver call its [`step`](synod_transport::machine::Machine::step).
-/// - Ask it to do something: [`Command`].
+/// - Ask it to do something: [`Command`], [`delete`](Self::delete), [`set_address`](Self::set_address).
 /// - Look at what it knows: [`members`](Self::members), [`values`](Self::values), [`health`](Self::health).
 /// - Hear what changes: [`News`].
 #[derive(Clone, Debug)]
@@ -123,9 +124,12 @@ pub struct Gossip {
     pub(super) options: Options,
     pub(super) phase: Phase,
     pub(super) table: Table,
-    pub(super) values: BTreeMap<Bytes, Entry>,
-    pub(super) values_fingerprint: u64,
+    /// The time of the current step.
+    pub(super) now: Instant,
+    pub(super) values: Store,
     pub(super) writes: Writes,
+    /// The processes that run an earlier release, and whether this node has heard from them itself.
+    pub(super) earlier: BTreeMap<NodeId, (Incarnation, bool)>,
     /// How many more messages will say something new about this node itself.
     pub(super) own_news: u32,
     pub(super) news: Spread<NodeId>,
@@ -173,9 +177,10 @@ impl Gossip {
         Self {
             phase: Phase::Running,
             table: Table::new(me, options.max_members),
-            values: BTreeMap::new(),
-            values_fingerprint: 0,
+            now: Instant::ZERO,
+            values: Store::default(),
             writes: Writes::default(),
+            earlier: BTreeMap::new(),
             own_news: Self::sends(1),
             news: Spread::new(),
             value_news: Spread::new(),
@@ -210,7 +215,8 @@ impl Gossip {
 
     /// All values, sorted by key.
     pub fn values(&self) -> impl Iterator<Item = &Entry> {
-        let mut all: Vec<&Entry> = self.values.values().chain(self.writes.held.values()).collect();
+        let all = self.values.iter().chain(self.writes.held.values()).map(|it| &it.entry);
+        let mut all: Vec<&Entry> = all.filter(|entry| !entry.is_deleted()).collect();
         all.sort_by_key(|entry| &entry.key);
         all.into_iter()
     }
@@ -218,6 +224,13 @@ impl Gossip {
     /// The health of this node, from 0 (good) to 8.
     pub const fn health(&self) -> u32 {
         self.health
+    }
+
+    /// Tells the others from the next step on that they reach this node at another address.
+    pub fn set_address(&mut self, address: SocketAddr) {
+        if self.phase == Phase::Running {
+            self.announce(|me| me.address = SocketAddr::new(address.ip(), address.port()));
+        }
     }
 
     /// How often a message about something new is repeated, in a group of this size.
@@ -230,8 +243,8 @@ impl Gossip {
     }
 
     /// Sums up everything that this node knows.
-    pub(super) const fn fingerprint(&self) -> u64 {
-        self.table.fingerprint() ^ self.values_fingerprint
+    pub(super) fn fingerprint(&self) -> u64 {
+        self.table.fingerprint() ^ self.values.fingerprint()
     }
 
     /// Scales a timeout by this node's health score (Lifeguard's local health multiplier).
@@ -257,15 +270,8 @@ impl Gossip {
                 self.announce(|me| me.metadata = metadata);
                 News::Done
             }
-            Command::Set { key, value } if key.len() > MAX_KEY || value.len() > MAX_VALUE => {
-                News::Rejected("the key or the value is too long")
-            }
             Command::Set { key, value } => {
-                if self.write(key, value) {
-                    News::Done
-                } else {
-                    News::Rejected("there are too many keys")
-                }
+                self.write(Entry { key, value, version: 0, set_by: self.options.id })
             }
             Command::Test(id)
                 if id != self.options.id && self.table.get(id).is_some_and(|it| it.state.is_live()) =>

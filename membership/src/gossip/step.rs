@@ -2,13 +2,15 @@
 
 use core::time::Duration;
 
+use bytes::Bytes;
 use synod_transport::ids::{NodeId, Tag};
-use synod_transport::machine::{Event, Fatal, Input, Machine, Refusal};
+use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Refusal};
 use synod_transport::time::Instant;
 use synod_transport::trace::Value;
 
 use super::message::{Body, Packet};
 use super::state::{Command, Gossip, News, Out, Phase};
+use super::value::Entry;
 
 impl Machine for Gossip {
     type Message = Packet;
@@ -34,6 +36,7 @@ impl Machine for Gossip {
         input: Input<'_, Packet, Command>,
         effects: &mut Out,
     ) -> Result<(), Fatal> {
+        self.now = now;
         self.notice_pause(now, effects);
         match input {
             Input::Message { from, message, .. } if self.phase != Phase::Gone => {
@@ -63,6 +66,28 @@ impl Machine for Gossip {
 }
 
 impl Gossip {
+    /// Deletes a key on all nodes, whoever has set it. Call this in place of [`step`](Machine::step). It has the same effects as
+    /// [`Command::Set`], and is ordered against other writes in the same way.
+    ///
+    /// # Errors
+    /// As for `step`.
+    pub fn delete(
+        &mut self,
+        now: Instant,
+        tag: Tag,
+        key: Bytes,
+        effects: &mut Effects<Packet, News>,
+    ) -> Result<(), Fatal> {
+        self.now = now;
+        if self.phase == Phase::Running {
+            let answer = self.write(Entry::tombstone(key));
+            effects.report(Some(tag), answer);
+        } else {
+            effects.events.push(Event::Refused { tag, reason: Refusal::Unsupported });
+        }
+        self.step(now, Input::Wake, effects)
+    }
+
     /// Detects that this process was paused and may have missed acks. It then cancels the probe and extends all suspicions by the pause.
     fn notice_pause(&mut self, now: Instant, effects: &mut Out) {
         let pause = now.since(self.wake_at);
@@ -75,22 +100,22 @@ impl Gossip {
         self.forgive(pause);
     }
 
-    fn on_packet(&mut self, now: Instant, from: NodeId, packet: Packet, effects: &mut Out) {
+    fn on_packet(&mut self, now: Instant, from: NodeId, mut packet: Packet, effects: &mut Out) {
         if packet.cluster != self.options.cluster {
             return;
         }
-        let Packet { fingerprint, body, members, values, .. } = packet;
+        let is_sync = matches!(packet.body, Body::Delta { .. });
         // Updates from a sync have usually reached the other nodes already, so this node gossips them only once.
-        let sent = if matches!(body, Body::Delta { .. }) { u32::MAX - 1 } else { 0 };
-        for rumor in members {
+        let sent = if is_sync { u32::MAX - 1 } else { 0 };
+        for rumor in core::mem::take(&mut packet.members) {
             if rumor.member.id == from && from != self.options.id && self.table.contradicts(&rumor.member) {
                 self.tell(from, &[from], false, effects);
             }
             self.learn(now, rumor, sent, effects);
         }
-        for entry in values {
-            self.learn_value(entry, effects);
-        }
+        self.notice_release(from, &packet);
+        let Packet { fingerprint, body, values, note, .. } = packet;
+        self.learn_values(from, values, note.as_ref(), is_sync, effects);
         // A node that is one of its own seeds hears its own digest.
         let is_echo = from == self.options.id;
         if !is_echo {
@@ -135,6 +160,7 @@ impl Gossip {
             self.knock(now, effects);
         }
         if now >= self.next_period {
+            self.purge();
             self.begin_period(now, effects);
         }
     }

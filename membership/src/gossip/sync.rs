@@ -18,10 +18,14 @@ use core::ops::RangeInclusive;
 use std::collections::BTreeMap;
 
 use synod_transport::ids::NodeId;
+use synod_transport::time::Instant;
 
 use super::member::Rank;
 use super::message::{Body, LINE_BYTES, Packet};
+use super::note::Note;
 use super::state::{Gossip, Out};
+use super::store::Dated;
+use super::value::MAX_KEYS;
 
 /// The most that fits into a datagram over IPv4. It also keeps the number of news in a message within 16 bits.
 const LARGEST_MESSAGE: usize = 65_507;
@@ -29,7 +33,7 @@ const LARGEST_MESSAGE: usize = 65_507;
 impl Gossip {
     pub(super) fn send_digest(&mut self, to: NodeId, effects: &mut Out) {
         let lines: Vec<_> = self.table.iter().map(|it| (it.id, it.rank())).collect();
-        let values = self.values_fingerprint;
+        let values = self.values.fingerprint();
         let room = self.room(&Body::Digest { known: Vec::new(), values });
         // Two lines are left for the bounds.
         let most = (room / LINE_BYTES).max(4) - 2;
@@ -64,7 +68,7 @@ impl Gossip {
         let wanted: Vec<NodeId> = wanted.map(|(id, _)| *id).collect();
         let newer: Vec<NodeId> = newer.map(|it| it.id).collect();
         // Only the first page is answered with the values.
-        let values_differ = values != self.values_fingerprint && covered.start().get() == 0;
+        let values_differ = values != self.values.fingerprint() && covered.start().get() == 0;
         let mut delta = self.delta();
         delta.ask(&wanted, values_differ);
         self.send_delta(from, delta, &newer, values_differ, effects);
@@ -75,13 +79,23 @@ impl Gossip {
         self.send_delta(to, self.delta(), ids, with_values, effects);
     }
 
-    /// Sends the values that this process has set, unless others have replaced them.
+    /// Sends the writes of this process, unless others have replaced them. Deletions go first, because they make room.
     pub(super) fn send_own_writes(&self, to: NodeId, effects: &mut Out) {
+        let is_current =
+            |own: &&Dated| self.values.get(&own.entry.key).is_some_and(|it| it.entry == own.entry);
+        let mut written: Vec<&Dated> = self.writes.latest.values().filter(is_current).collect();
+        written.sort_by_key(|it| !it.entry.is_deleted());
+        self.send_values(to, written.into_iter(), effects);
+    }
+
+    pub(super) fn send_values<'a>(
+        &self,
+        to: NodeId,
+        values: impl Iterator<Item = &'a Dated>,
+        effects: &mut Out,
+    ) {
         let mut delta = self.delta();
-        let written = self.writes.latest.keys().filter_map(|key| self.values.get(key));
-        for entry in written.filter(|it| it.set_by == self.options.id) {
-            delta.with_room(entry.encoded_len()).values.push(entry.clone());
-        }
+        values.for_each(|value| delta.add_value(value, self.now));
         delta.send(to, effects);
     }
 
@@ -96,11 +110,19 @@ impl Gossip {
         for rumor in ids.iter().filter_map(|id| self.rumor(*id)) {
             delta.with_room(rumor.encoded_len()).members.push(rumor);
         }
-        if with_values && !self.values.is_empty() {
+        if with_values && self.values.len() > 0 {
             // Start at a random key. A full buffer drops the end of a burst, which must not hold the same values each time.
             let first = usize::try_from(self.rng.below(self.values.len() as u64)).unwrap_or(0);
-            for entry in self.values.values().cycle().skip(first).take(self.values.len()) {
-                delta.with_room(entry.encoded_len()).values.push(entry.clone());
+            let (mut tombstones, live): (Vec<_>, _) =
+                self.values.iter().partition(|it| it.entry.is_deleted());
+            if self.values.len() > MAX_KEYS && self.is_earlier(to) {
+                // They would displace its live values. It gets a tombstone when it mentions the key.
+                tombstones.clear();
+            }
+            for values in [live, tombstones] {
+                for value in values.iter().cycle().skip(first).take(values.len()) {
+                    delta.add_value(value, self.now);
+                }
             }
         }
         delta.send(to, effects);
@@ -115,7 +137,8 @@ impl Gossip {
     /// The bytes that are left for news in a message with this body.
     pub(super) fn room(&self, body: &Body) -> usize {
         let most = self.options.message_bytes.min(LARGEST_MESSAGE);
-        most.saturating_sub(Packet::HEAD_BYTES + body.encoded_len())
+        let note = if body.has_note() { Note::BYTES } else { 0 };
+        most.saturating_sub(Packet::HEAD_BYTES + body.encoded_len() + note)
     }
 }
 
@@ -151,6 +174,14 @@ impl Delta {
                 wanted.push(*id);
             }
         }
+    }
+
+    fn add_value(&mut self, value: &Dated, now: Instant) {
+        if !self.last.takes_value() {
+            self.left = 0;
+        }
+        let packet = self.with_room(value.entry.encoded_len() + Note::AGE_BYTES);
+        packet.add_value(value.entry.clone(), value.written.age_ns(now));
     }
 
     fn send(self, to: NodeId, effects: &mut Out) {

@@ -6,8 +6,10 @@ use synod_transport::ids::NodeId;
 
 use super::member::{Member, State};
 use super::message::{Body, Packet, Rumor};
+use super::note::Note;
 use super::state::{Gossip, Out};
 use super::table::Table;
+use super::value::MAX_KEYS;
 use crate::detector::Accusations;
 
 impl Gossip {
@@ -25,7 +27,19 @@ impl Gossip {
     /// A message without news.
     pub(super) fn packet(&self, body: Body) -> Packet {
         let (cluster, fingerprint) = (self.options.cluster, self.fingerprint());
-        Packet { cluster, fingerprint, body, members: Vec::new(), values: Vec::new() }
+        let note = body.has_note().then(|| self.note());
+        Packet { cluster, fingerprint, body, members: Vec::new(), values: Vec::new(), note }
+    }
+
+    fn note(&self) -> Note {
+        let (floor, written) = self.values.floor();
+        Note {
+            floor,
+            floor_age_ns: written.age_ns(self.now),
+            live_fingerprint: self.values.live_fingerprint(),
+            earlier: self.earlier_witnessed(),
+            ages_ns: Vec::new(),
+        }
     }
 
     fn add_news(&mut self, to: NodeId, packet: &mut Packet) {
@@ -51,18 +65,29 @@ impl Gossip {
             self.news
                 .send(most, |id| is_told && *id == to || rumor(table, suspicions, *id).is_none_or(&mut add));
         }
-        if !self.value_news.is_empty() {
-            let values = &self.values;
-            self.value_news.send(most, |key| {
-                let Some(entry) = values.get(key) else { return true };
-                let fits = entry.encoded_len() <= room;
-                if fits {
-                    room -= entry.encoded_len();
-                    packet.values.push(entry.clone());
-                }
-                fits
-            });
+        self.add_values(packet, room, most);
+    }
+
+    fn add_values(&mut self, packet: &mut Packet, mut room: usize, most: u32) {
+        // With so many keys, the others must know which release this node runs, even while nobody writes.
+        if self.value_news.is_empty() && self.values.len() < MAX_KEYS {
+            return;
         }
+        if packet.note.is_none() {
+            let Some(rest) = room.checked_sub(Note::BYTES) else { return };
+            (room, packet.note) = (rest, Some(self.note()));
+        }
+        let (values, now) = (&self.values, self.now);
+        self.value_news.send(most, |key| {
+            let Some(value) = values.get(key) else { return true };
+            let bytes = value.entry.encoded_len() + Note::AGE_BYTES;
+            let fits = bytes <= room && packet.takes_value();
+            if fits {
+                room -= bytes;
+                packet.add_value(value.entry.clone(), value.written.age_ns(now));
+            }
+            fits
+        });
     }
 
     /// What this node says about a member.

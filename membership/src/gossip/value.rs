@@ -10,11 +10,14 @@ use super::member::{mix, short_bytes};
 pub const MAX_KEY: usize = 64;
 /// The longest value, in bytes.
 pub const MAX_VALUE: usize = 512;
-/// The most keys. If several nodes add the last ones at the same time, those that sort last are lost.
+/// The most keys, not counting deleted ones. If several nodes add the last ones at the same time, those that sort last are lost.
 pub const MAX_KEYS: usize = 256;
 
+/// The writer of a tombstone. It wins against every value of the same version, and earlier releases pass it on like any other id.
+const NOBODY: NodeId = NodeId::new(u64::MAX);
+
 /// A key and its value. If two nodes set it at the same time, one of the two values wins everywhere. To keep both, let each node
-/// use a key of its own. Keys can't be deleted; set an empty value instead.
+/// use a key of its own, and [delete](super::Gossip::delete) the keys of nodes that are gone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     /// The key.
@@ -28,6 +31,16 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Whether this is a tombstone, which says that the key was deleted. Its value is empty, and `set_by` is `u64::MAX`.
+    pub fn is_deleted(&self) -> bool {
+        self.set_by == NOBODY && self.value.is_empty()
+    }
+
+    /// A tombstone that has no version yet.
+    pub(super) const fn tombstone(key: Bytes) -> Self {
+        Self { key, value: Bytes::new(), version: 0, set_by: NOBODY }
+    }
+
     /// Whether this value replaces another one of the same key.
     pub(super) fn replaces(&self, other: &Self) -> bool {
         (self.version, self.set_by, &self.value) > (other.version, other.set_by, &other.value)

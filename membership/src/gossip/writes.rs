@@ -1,64 +1,160 @@
-//! Sets values, and merges those of others (`SwimValues.tla`).
+//! Sets and deletes values, and merges those of others (`SwimValues.tla`).
 //!
-//! A write takes the version after the one that its node knows. A process that has just started knows none, so its write would lose
-//! against an older one. Clocks can't decide that, so there are two rules:
+//! A write takes the version after the one that its node knows. A process that has just started or is cut off may not know the latest
+//! one, so its write would lose against an older one. Wall clocks can't decide that, so there are three rules:
 //!
 //! - A new process holds back its writes until it has heard the key's value, or has synced with another node. Nobody else has seen such a write,
 //!   so giving it a higher version never undoes a write that was made in response to it.
 //! - A value with this node's id that this process didn't write is from an earlier process, and therefore older. If it would win, the
 //!   node repeats its own write with a higher version.
+//! - Values travel with their age. If a value would replace this node's write although it is older, the node repeats the write too. A
+//!   delay only makes a value look younger, so it never causes a repetition.
+
+use core::time::Duration;
 
 use bytes::Bytes;
+use synod_transport::ids::NodeId;
 use synod_transport::time::Instant;
 
 use super::message::Body;
+use super::note::Note;
 use super::state::{Gossip, News, Out};
-use super::value::{Entry, MAX_KEYS};
+use super::store::{Dated, Moment, TOMBSTONE_PERIODS, TOMBSTONES};
+use super::value::{Entry, MAX_KEY, MAX_KEYS, MAX_VALUE};
 
 /// For how many periods after the first message a node waits for a sync. On a lossy network, a busy group may never look the same twice.
 const SYNC_PERIODS: u32 = 10;
 
 impl Gossip {
-    /// Writes a value, or holds it back if the key is unknown and this node hasn't synced yet. Returns false if there is no room for the key.
-    pub(super) fn write(&mut self, key: Bytes, value: Bytes) -> bool {
-        if let Some(old) = self.values.get(&key) {
-            return self.publish(key, value, old.version);
+    /// Writes a value or a tombstone, or holds it back if the key is unknown and this node hasn't synced yet.
+    pub(super) fn write(&mut self, entry: Entry) -> News {
+        if let Some(reason) = self.obstacle(&entry) {
+            return News::Rejected(reason);
         }
-        let held = self.writes.held.get(&key).map(|it| it.version);
-        if held.is_none() && self.values.len() + self.writes.held.len() >= MAX_KEYS {
-            return false;
+        let known = self.values.get(&entry.key).map(|it| it.entry.version);
+        let mut write = Dated { entry, written: Moment::before(self.now, 0) };
+        if known.is_some() || self.writes.is_synced {
+            let is_set = self.publish(write, known.unwrap_or(0));
+            return if is_set { News::Done } else { News::Rejected("the key has no higher version") };
         }
-        if self.writes.is_synced {
-            return self.publish(key, value, 0);
+        let held = &mut self.writes.held;
+        write.entry.version = held.get(&write.entry.key).map_or(0, |it| it.entry.version).saturating_add(1);
+        held.insert(write.entry.key.clone(), write);
+        if held.len() > MAX_KEYS + TOMBSTONES {
+            let oldest = held.values().filter(|it| it.entry.is_deleted()).min_by_key(|it| it.written);
+            oldest.map(|it| it.entry.key.clone()).and_then(|key| held.remove(&key));
         }
-        let version = held.unwrap_or(0).saturating_add(1);
-        self.writes.held.insert(key.clone(), Entry { key, value, version, set_by: self.options.id });
-        true
+        News::Done
     }
 
-    /// Merges a value from another node, unless a later write is known.
-    pub(super) fn learn_value(&mut self, entry: Entry, effects: &mut Out) {
-        if let Some(held) = self.writes.held.remove(&entry.key) {
-            self.publish(held.key, held.value, entry.version.max(held.version - 1));
-        } else if let Some(value) = self.write_to_repeat(&entry) {
-            let was_replaced = self.values.get(&entry.key).is_some_and(|it| it.value != value);
-            if self.publish(entry.key.clone(), value.clone(), entry.version) && was_replaced {
-                let version = entry.version + 1;
-                effects.report(None, News::Value(Entry { value, version, ..entry }));
+    /// Why there is no room for a write.
+    fn obstacle(&self, new: &Entry) -> Option<&'static str> {
+        let held = &self.writes.held;
+        let known = self.values.get(&new.key).or_else(|| held.get(&new.key));
+        let adds_value = !new.is_deleted() && known.is_none_or(|it| it.entry.is_deleted());
+        let live = || self.values.live() + held.values().filter(|it| !it.entry.is_deleted()).count();
+        if new.key.len() > MAX_KEY || new.value.len() > MAX_VALUE {
+            Some("the key or the value is too long")
+        } else if adds_value && live() >= MAX_KEYS {
+            Some("there are too many keys; delete one that is no longer needed")
+        } else if known.is_some() {
+            None
+        } else if self.values.len() + held.len() >= MAX_KEYS && self.has_earlier() {
+            Some(
+                "there are too many keys for a member of an earlier release, which counts deleted ones; upgrade it",
+            )
+        } else if self.values.tombstones() >= 2 * TOMBSTONES {
+            Some("too many keys were deleted in the last 60 periods; try again later")
+        } else {
+            None
+        }
+    }
+
+    /// Merges the values of a message, and answers those that were deleted if the sender can't learn that from a sync.
+    pub(super) fn learn_values(
+        &mut self,
+        from: NodeId,
+        values: Vec<Entry>,
+        note: Option<&Note>,
+        is_sync: bool,
+        effects: &mut Out,
+    ) {
+        let now = self.now;
+        self.values.hear_of_deletion(note.map_or(0, |it| it.floor));
+        let mut ages = note.into_iter().flat_map(|it| it.ages_ns.iter().copied());
+        let date = |entry| Dated { entry, written: Moment::before(now, ages.next().unwrap_or(0)) };
+        let mut values: Vec<Dated> = values.into_iter().map(date).collect();
+        // Deletions make room for the new keys.
+        values.sort_by_key(|it| !it.entry.is_deleted());
+        let mut answers = Vec::new();
+        for mut heard in values {
+            if self.values.is_purged(&heard.entry) && self.is_earlier(heard.entry.set_by) {
+                // That release knows no floor, so its new keys begin below it.
+                heard.entry.version = self.values.version_after(0);
+            }
+            match self.tombstone_for(from, &heard.entry) {
+                Some(tombstone) => answers.push(tombstone),
+                None => self.learn_value(heard, is_sync, effects),
+            }
+        }
+        if let Some(note) = note {
+            let written = Moment::before(now, note.floor_age_ns);
+            let dropped = self.values.adopt_floor(note.floor, written, note.live_fingerprint);
+            self.forget_keys(dropped);
+        }
+        if !answers.is_empty() {
+            self.send_values(from, answers.iter(), effects);
+        }
+    }
+
+    fn tombstone_for(&self, sender: NodeId, heard: &Entry) -> Option<Dated> {
+        if self.values.is_purged(heard) {
+            let entry = Entry { version: heard.version, ..Entry::tombstone(heard.key.clone()) };
+            return Some(Dated { entry, written: self.values.floor().1 });
+        }
+        let known =
+            self.values.get(&heard.key).filter(|it| it.entry.is_deleted() && it.entry.replaces(heard));
+        known.filter(|_| !heard.is_deleted() && self.is_earlier(sender)).cloned()
+    }
+
+    /// Merges an entry from another node, unless a later write is known.
+    fn learn_value(&mut self, heard: Dated, is_sync: bool, effects: &mut Out) {
+        let (key, version) = (heard.entry.key.clone(), heard.entry.version);
+        if let Some(held) = self.writes.held.remove(&key) {
+            let after = version.max(held.entry.version - 1);
+            self.publish(held, after);
+        }
+        let shown = self.values.get(&key).map(|it| it.entry.clone()).filter(|it| !it.is_deleted());
+        if let Some(own) = self.write_to_repeat(&heard) {
+            let is_shown =
+                shown.map(|it| it.value) == (!own.entry.is_deleted()).then(|| own.entry.value.clone());
+            if self.publish(own, version) && !is_shown {
+                self.values
+                    .get(&key)
+                    .into_iter()
+                    .for_each(|it| effects.report(None, News::Value(it.entry.clone())));
             }
             return;
         }
-        // If the entry's version is `u64::MAX`, the held write above couldn't get a higher one, and the entry may replace it.
-        if self.set_value(entry.clone()) {
+        // If the entry's version is `u64::MAX`, a held write couldn't get a higher one, and the entry may replace it.
+        let entry = heard.entry.clone();
+        let is_visible = shown.is_some() || !entry.is_deleted();
+        if self.set_value(heard) && is_visible {
             effects.report(None, News::Value(entry));
+        } else if is_sync && !is_visible && !self.writes.latest.contains_key(&key) {
+            // A newcomer gets many tombstones that all others have. They must not delay its own news.
+            self.value_news.remove(&key);
         }
     }
 
-    /// The latest write of this process, if this entry is from an earlier process and would replace it.
-    fn write_to_repeat(&self, heard: &Entry) -> Option<Bytes> {
-        let is_own = heard.set_by == self.options.id && heard.version < u64::MAX;
-        let wins = self.values.get(&heard.key).is_some_and(|known| heard.replaces(known));
-        self.writes.latest.get(&heard.key).filter(|_| is_own && wins).cloned()
+    /// The latest write of this process, if this entry is older and would win.
+    fn write_to_repeat(&self, heard: &Dated) -> Option<Dated> {
+        let own = self.writes.latest.get(&heard.entry.key)?;
+        let known = &self.values.get(&heard.entry.key)?.entry;
+        let is_own = heard.entry.set_by == self.options.id && !heard.entry.is_deleted();
+        let is_older = own.entry == *known && heard.written < own.written;
+        let wins = heard.entry.replaces(known) && heard.entry.version < u64::MAX;
+        (wins && (is_own || is_older)).then(|| own.clone())
     }
 
     /// Stops holding back writes if a message shows that its sender has no other values than this node.
@@ -67,7 +163,7 @@ impl Gossip {
             return;
         }
         let is_same = fingerprint == self.fingerprint()
-            || matches!(body, Body::Digest { values, .. } if *values == self.values_fingerprint);
+            || matches!(body, Body::Digest { values, .. } if *values == self.values.fingerprint());
         let since = *self.writes.first_contact.get_or_insert(now);
         if is_same || now.since(since) >= self.options.period * SYNC_PERIODS {
             self.release_writes();
@@ -77,36 +173,49 @@ impl Gossip {
     pub(super) fn release_writes(&mut self) {
         self.writes.is_synced = true;
         for held in core::mem::take(&mut self.writes.held).into_values() {
-            self.publish(held.key, held.value, held.version - 1);
+            let after = held.entry.version - 1;
+            self.publish(held, after);
         }
     }
 
-    fn publish(&mut self, key: Bytes, value: Bytes, after: u64) -> bool {
-        let (version, set_by) = (after.saturating_add(1), self.options.id);
-        let is_set = self.set_value(Entry { key: key.clone(), value: value.clone(), version, set_by });
-        if is_set {
-            self.writes.latest.insert(key, value);
+    /// Drops old tombstones if there are too many.
+    pub(super) fn purge(&mut self) {
+        let is_urgent = self.values.tombstones() > 4 * TOMBSTONES;
+        let retention = if is_urgent { Duration::ZERO } else { self.options.period * TOMBSTONE_PERIODS };
+        let dropped = self.values.purge(self.now, retention);
+        self.forget_keys(dropped);
+    }
+
+    fn publish(&mut self, mut write: Dated, after: u64) -> bool {
+        write.entry.version = self.values.version_after(after);
+        let is_set = self.set_value(write.clone());
+        if is_set && self.values.get(&write.entry.key).is_some() {
+            self.writes.latest.insert(write.entry.key.clone(), write);
         }
         is_set
     }
 
-    /// Sets a value, unless a newer one is known. If there are too many keys, the last one is dropped, so that all nodes keep the
-    /// same ones.
-    fn set_value(&mut self, entry: Entry) -> bool {
-        let key = entry.key.clone();
-        let old = self.values.get(&key);
-        if old.is_some_and(|old| !entry.replaces(old)) {
+    /// Stores an entry and gossips it. Returns false if a newer one is known, or if there is no room.
+    fn set_value(&mut self, new: Dated) -> bool {
+        let key = new.entry.key.clone();
+        if !self.values.merge(self.now, new) {
             return false;
         }
-        self.values_fingerprint ^= old.map_or(0, Entry::fingerprint) ^ entry.fingerprint();
         self.value_news.add(key.clone(), 0);
-        self.values.insert(key.clone(), entry);
-        while self.values.len() > MAX_KEYS {
-            let Some((last, dropped)) = self.values.pop_last() else { break };
-            self.values_fingerprint ^= dropped.fingerprint();
-            self.value_news.remove(&last);
-            self.writes.latest.remove(&last);
+        let excess = self.values.drop_excess();
+        let has_room = excess.as_ref() != Some(&key);
+        let below_floor = self.values.get(&key).is_none().then_some(key);
+        self.forget_keys(excess.into_iter().chain(below_floor));
+        if self.values.tombstones() > 4 * TOMBSTONES {
+            self.purge();
         }
-        self.values.contains_key(&key)
+        has_room
+    }
+
+    fn forget_keys(&mut self, keys: impl IntoIterator<Item = Bytes>) {
+        for key in keys {
+            self.value_news.remove(&key);
+            self.writes.latest.remove(&key);
+        }
     }
 }

@@ -40,6 +40,8 @@ pub(crate) struct Group {
     pub(crate) burst: usize,
     /// Loses, delays and repeats messages at random.
     pub(crate) trouble: Option<Rng>,
+    /// The nodes whose messages look like those of release 2078c7b4.
+    pub(crate) earlier: BTreeSet<u64>,
     /// Tests that got lost.
     pub(crate) lost_pings: u64,
     /// What nodes have reported, with the time in seconds.
@@ -120,6 +122,15 @@ impl Group {
         self.step(id, Input::Command { tag: Tag::new(1), command })
     }
 
+    /// Deletes a key, and returns the answer.
+    pub(crate) fn delete(&mut self, id: u64, key: &str) -> Option<News> {
+        let mut effects = Effects::default();
+        let node = self.nodes.get_mut(&id)?;
+        node.delete(self.time.now, Tag::new(1), key.to_owned().into(), &mut effects)
+            .expect("no broken invariant");
+        self.carry_out(id, effects)
+    }
+
     /// Whether a node refuses a command at once.
     pub(crate) fn refuses(&mut self, id: u64, command: Command) -> bool {
         let Some(node) = self.nodes.get_mut(&id) else { return false };
@@ -189,8 +200,15 @@ impl Group {
         let node = self.nodes.get_mut(&id)?;
         let mut effects = Effects::default();
         node.step(self.time.now, input, &mut effects).expect("no broken invariant");
+        self.carry_out(id, effects)
+    }
+
+    fn carry_out(&mut self, id: u64, effects: Effects<Packet, News>) -> Option<News> {
         self.wake_at.insert(id, effects.wake_at);
-        for message in effects.send.into_iter().take(self.burst) {
+        for mut message in effects.send.into_iter().take(self.burst) {
+            if self.earlier.contains(&id) {
+                message.message = without_note(&message.message);
+            }
             let to = message.to.get();
             let (to, detour) = self.heirs.get(&to).copied().unwrap_or((to, Duration::ZERO));
             if self.datagram_bytes.is_some_and(|most| encoded(&message.message).len() > most) {
@@ -232,6 +250,16 @@ pub(crate) fn encoded(packet: &Packet) -> Bytes {
     let mut out = Writer::default();
     packet.encode(&mut out);
     out.take()
+}
+
+/// Turns the note into what an earlier release takes it for: the news that an unknown member has left.
+fn without_note(packet: &Packet) -> Packet {
+    let mut bytes = encoded(packet).to_vec();
+    let start = [&[0xff; 8][..], &[0; 12], &[State::Left as u8]].concat();
+    if let Some(at) = bytes.windows(start.len()).position(|it| it == start) {
+        bytes[at] = 0;
+    }
+    Packet::decode(&mut Reader::new(bytes.into())).expect("valid")
 }
 
 /// A message that contains nothing but these statements.

@@ -96,7 +96,7 @@ synod_plant::faults! {
 
     /// Takes over any number of values.
     AnyNumberOfValues = "any-number-of-values" breaks "all nodes keep the same values if there are too many"
-        edit("gossip::writes::set_value", "self.values.len() > MAX_KEYS", "false");
+        edit("gossip::store::drop_excess", "self.live() <= MAX_KEYS", "true");
 
     /// Never begins the next period.
     EndlessPeriod = "endless-period" breaks "even the longest period ends"
@@ -131,11 +131,11 @@ synod_plant::faults! {
     /// Lets a value of its earlier process replace its own.
     BelieveEarlierProcess = "believe-earlier-process"
         breaks "a write after a restart replaces the member's own value whenever that turns up"
-        edit("gossip::writes::write_to_repeat", "heard.set_by == self.options.id", "false");
+        edit("gossip::writes::write_to_repeat", "heard.entry.set_by == self.options.id", "false");
 
     /// Holds back writes for the longest time, although it has synced.
     NeverSynced = "never-synced" breaks "a write of a lone node spreads at once, and later writes replace it"
-        edit("gossip::writes::release_if_synced", "*values == self.values_fingerprint", "false");
+        edit("gossip::writes::release_if_synced", "*values == self.values.fingerprint()", "false");
 
     /// Waits for a sync for ever.
     HoldForever = "hold-forever" breaks "a write isn't held back for ever"
@@ -160,6 +160,44 @@ synod_plant::faults! {
     /// Believes that equal versions have equal metadata.
     SameVersionSameMetadata = "same-version-same-metadata" breaks "new metadata win although the incarnation is the same"
         edit("gossip::table::contradicts", "it.metadata != said.metadata", "false");
+
+    // The order of writes, and deletion.
+
+    /// Lets an older write with a higher version replace its own.
+    IgnoreAges = "ignore-ages" breaks "a write wins although its node has synced only with another newcomer"
+        edit("gossip::writes::write_to_repeat", "heard.written < own.written", "false");
+
+    /// Answers a digest with values that look new.
+    SyncWithoutAges = "sync-without-ages" breaks "after a partition, the later write wins"
+        edit("gossip::sync::add_value", "value.written.age_ns(now)", "0");
+
+    /// Counts deleted keys against the limit.
+    TombstonesTakeRoom = "tombstones-take-room" breaks "writers that come and go are never refused"
+        edit("gossip::store::live", "self.entries.len() - self.tombstones", "self.entries.len()");
+
+    /// Tells the application nothing of a deletion.
+    SilentDeletion = "silent-deletion" breaks "a deletion right after a start removes the old value"
+        edit("gossip::writes::learn_value", "shown.is_some()", "false");
+
+    /// Accepts a deleted value again once the tombstone is dropped.
+    NoFloor = "no-floor" breaks "a deleted key doesn't come back after its tombstone is dropped"
+        edit("gossip::store::is_purged", "entry.version <= self.floor", "false");
+
+    /// Never takes over a floor, so the knowledge of a deletion ends with the processes that have seen it.
+    OwnFloorOnly = "own-floor-only" breaks "a deleted key doesn't come back after its tombstone is dropped"
+        edit("gossip::store::adopt_floor", "floor <= self.floor", "true");
+
+    /// Takes over a floor before it has the values below it.
+    AdoptAnyFloor = "adopt-any-floor" breaks "dropping tombstones loses no live key"
+        edit("gossip::store::adopt_floor", "live_fingerprint != self.live_fingerprint", "false");
+
+    /// Keeps all tombstones.
+    NeverPurge = "never-purge" breaks "a burst of deletions delays new keys, but not for good"
+        edit("gossip::store::purge", "self.tombstones <= TOMBSTONES", "true");
+
+    /// Adds keys for which a member of an earlier release has no room.
+    IgnoreReleases = "ignore-releases" breaks "a member of an earlier release keeps its values until it is upgraded"
+        edit("gossip::writes::obstacle", "self.has_earlier()", "false");
 
     // Datagrams.
 

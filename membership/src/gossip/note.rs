@@ -1,0 +1,73 @@
+//! What a message says about its sender's values, beyond what releases up to 2078c7b4 know.
+//!
+//! Those releases refuse unknown fields, but they ignore the news that an unknown member has left. So a note travels as the last such
+//! news of a message, about the id `u64::MAX` with version zero and the address `0.0.0.0:0`. Its metadata are the fields of [`Note`] in order.
+
+use core::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+
+use bytes::Bytes;
+use synod_transport::ids::{Incarnation, NodeId};
+use synod_transport::wire::{Reader, WireError, Writer};
+
+use super::member::{MAX_METADATA, Member, State, Version};
+
+/// The length of the fields before the ages.
+const FIELDS_BYTES: usize = 8 + 8 + 8 + 1 + 16;
+
+/// Every digest, every answer to one and every message with values has a note. So a member that sends none runs an earlier release.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Note {
+    /// The version up to which the sender has dropped tombstones, and the least age of those.
+    pub(super) floor: u64,
+    pub(super) floor_age_ns: u64,
+    /// A hash of the sender's values without the tombstones.
+    pub(super) live_fingerprint: u64,
+    /// A process of an earlier release that the sender has heard from.
+    pub(super) earlier: Option<(NodeId, Incarnation)>,
+    /// The least age of each value in the message.
+    pub(super) ages_ns: Vec<u64>,
+}
+
+impl Note {
+    /// The most bytes that a note without ages adds to a message.
+    pub(super) const BYTES: usize = 30 + FIELDS_BYTES;
+    pub(super) const AGE_BYTES: usize = 8;
+    /// The most values in a message.
+    pub(super) const MAX_AGES: usize = (MAX_METADATA - FIELDS_BYTES) / Self::AGE_BYTES;
+
+    pub(super) fn to_member(&self) -> Member {
+        let mut out = Writer::default();
+        out.u64(self.floor);
+        out.u64(self.floor_age_ns);
+        out.u64(self.live_fingerprint);
+        out.bool(self.earlier.is_some());
+        if let Some((id, incarnation)) = self.earlier {
+            out.u64(id.get());
+            out.u64(incarnation.get());
+        }
+        for age in &self.ages_ns {
+            out.u64(*age);
+        }
+        carrier(out.take())
+    }
+
+    /// The note in this news, if it is one for a message with that many values.
+    pub(super) fn from_member(member: &Member, values: usize) -> Option<Self> {
+        let is_carrier = *member == carrier(member.metadata.clone());
+        is_carrier.then(|| Self::decode(Reader::new(member.metadata.clone()), values).ok()).flatten()
+    }
+
+    fn decode(mut from: Reader, values: usize) -> Result<Self, WireError> {
+        let (floor, floor_age_ns, live_fingerprint) = (from.u64()?, from.u64()?, from.u64()?);
+        let has_earlier = from.bool("has an earlier release")?;
+        let earlier = if has_earlier { Some((from.node()?, Incarnation::new(from.u64()?))) } else { None };
+        let ages_ns = (0..values).map(|_| from.u64()).collect::<Result<_, _>>()?;
+        from.finish()?;
+        Ok(Self { floor, floor_age_ns, live_fingerprint, earlier, ages_ns })
+    }
+}
+
+fn carrier(metadata: Bytes) -> Member {
+    let address = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0));
+    Member { id: NodeId::new(u64::MAX), version: Version::default(), state: State::Left, address, metadata }
+}

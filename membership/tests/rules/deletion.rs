@@ -1,0 +1,157 @@
+//! Deleted keys make room and stay deleted, although a node keeps only some tombstones.
+
+use core::ops::Range;
+use core::time::Duration;
+
+use synod_membership::gossip::{Command, MAX_KEYS, News};
+use synod_transport::ids::NodeId;
+
+use super::group::Group;
+use super::restarts::{know, set};
+use super::{Rule, require};
+
+pub(super) const RULES: [Rule; 6] = [
+    ("writers that come and go are never refused", writers_come_and_go),
+    ("a deletion right after a start removes the old value", a_newcomer_deletes),
+    ("a deleted key doesn't come back after its tombstone is dropped", a_late_return),
+    ("dropping tombstones loses no live key", nothing_else_is_lost),
+    ("a burst of deletions delays new keys, but not for good", a_burst),
+    ("a member of an earlier release keeps its values until it is upgraded", an_earlier_release),
+];
+
+fn add(group: &mut Group, id: u64, key: &str) -> Option<News> {
+    group.command(id, Command::Set { key: key.to_owned().into(), value: "x".into() })
+}
+
+fn done(answer: Option<News>) -> Result<(), String> {
+    require(answer == Some(News::Done), move || format!("{answer:?}"))
+}
+
+fn have(group: &Group, ids: &[u64], keys: &[&str]) -> Result<(), String> {
+    ids.iter().try_for_each(|id| {
+        let known: Vec<_> = group.node(*id).values().map(|it| it.key.clone()).collect();
+        require(known == keys, || format!("node {id} has {known:?}, not {keys:?}"))
+    })
+}
+
+/// Node 1 sets and deletes these keys at once.
+fn churn(group: &mut Group, keys: Range<u32>) -> Result<(), String> {
+    keys.map(|key| key.to_string()).try_for_each(|key| {
+        done(add(group, 1, &key))?;
+        done(group.delete(1, &key))
+    })
+}
+
+/// Each writer deletes the key of the one before, which is gone.
+fn writers_come_and_go() -> Result<(), String> {
+    let mut group = Group::new(1);
+    for writer in 0..270 {
+        group.start(3, 10 + writer, |_| {});
+        group.run_for(Duration::from_millis(2));
+        done(add(&mut group, 3, &format!("writer {}", writer + 1)))?;
+        done(group.delete(3, &format!("writer {writer}")))?;
+        group.command(3, Command::Leave);
+        group.run_for(Duration::from_millis(3));
+    }
+    have(&group, &[1], &["writer 270"])?;
+    // A node that has never met another one.
+    let mut group = Group::new(1);
+    churn(&mut group, 0..300)?;
+    have(&group, &[1], &[])
+}
+
+fn a_newcomer_deletes() -> Result<(), String> {
+    let mut group = Group::new(3);
+    ["older", "old"].into_iter().try_for_each(|old| set(&mut group, 3, old))?;
+    group.run(5);
+    group.start(3, 11, |_| {});
+    done(group.delete(3, "key"))?;
+    group.news.clear();
+    group.run(5);
+    have(&group, &[1, 2, 3], &[])?;
+    let told = group.news.iter().filter(|it| matches!(&it.2, News::Value(entry) if entry.is_deleted()));
+    require(told.count() == 2, || format!("nodes 1 and 2 should report the deletion: {:?}", group.news))?;
+    set(&mut group, 2, "again")?;
+    group.run(5);
+    know(&group, &[1, 2, 3], "again")
+}
+
+/// Node 3 is cut off while its key is deleted, and then so many others that the tombstone is dropped.
+fn after_a_purge() -> Result<Group, String> {
+    let mut group = Group::new(3);
+    group.datagram_bytes = Some(1350);
+    done(group.command(2, Command::Set { key: "stays".into(), value: vec![0; 200].into() }))?;
+    (0..2000).try_for_each(|_| set(&mut group, 3, "old"))?;
+    group.run(5);
+    group.divide(&[1, 2], &[3]);
+    done(group.delete(1, "key"))?;
+    churn(&mut group, 0..1100)?;
+    group.run(90);
+    Ok(group)
+}
+
+fn a_late_return() -> Result<(), String> {
+    let mut group = after_a_purge()?;
+    // The nodes that have seen the tombstone are replaced, one after the other.
+    for id in [1, 2] {
+        group.start(id, 11, |_| {});
+        group.run(3);
+    }
+    group.news.clear();
+    group.heal();
+    group.start(4, 10, |options| options.seeds.push(NodeId::new(3)));
+    group.run(40);
+    have(&group, &[1, 2, 3, 4], &["stays"])?;
+    let is_back = |news: &News| matches!(news, News::Value(it) if it.key == "key" && !it.is_deleted());
+    let back = group.news.iter().find(|it| it.1 <= 2 && is_back(&it.2));
+    require(back.is_none(), || format!("the key was back for a moment: {back:?}"))?;
+    require(group.oversized == 0, || format!("{} messages were too long", group.oversized))
+}
+
+fn nothing_else_is_lost() -> Result<(), String> {
+    let mut group = after_a_purge()?;
+    // No writer is left that could repeat the old key.
+    group.start(2, 11, |_| {});
+    // This version is below the floor of the others.
+    done(add(&mut group, 3, "cut off"))?;
+    // A newcomer hears of the floor, but gets no values at first.
+    group.datagram_bytes = Some(250);
+    group.start(4, 10, |_| {});
+    group.run(10);
+    group.datagram_bytes = None;
+    group.heal();
+    group.run(60);
+    have(&group, &[1, 2, 3, 4], &["cut off", "stays"])
+}
+
+fn a_burst() -> Result<(), String> {
+    let mut group = Group::new(2);
+    group.crash(2);
+    done(add(&mut group, 1, "stays"))?;
+    churn(&mut group, 0..2048)?;
+    let answer = add(&mut group, 1, "one more");
+    require(matches!(answer, Some(News::Rejected(_))), || format!("tombstones have no limit: {answer:?}"))?;
+    group.run(80);
+    done(add(&mut group, 1, "one more"))?;
+    have(&group, &[1], &["one more", "stays"])
+}
+
+fn an_earlier_release() -> Result<(), String> {
+    let mut group = Group::new(2);
+    group.earlier.insert(3);
+    group.start(3, 10, |_| {});
+    group.run(5);
+    churn(&mut group, 0..u32::try_from(MAX_KEYS).unwrap_or(0))?;
+    group.run(20);
+    for id in [1, 2] {
+        let answer = add(&mut group, id, "one more");
+        let names_remedy = matches!(answer, Some(News::Rejected(reason)) if reason.contains("upgrade"));
+        require(names_remedy, || format!("node 3 has no room for this key: {answer:?}"))?;
+    }
+    group.earlier.clear();
+    group.start(3, 11, |_| {});
+    group.run(5);
+    done(add(&mut group, 2, "one more"))?;
+    group.run(5);
+    have(&group, &[1, 2, 3], &["one more"])
+}
