@@ -4,6 +4,7 @@
 mod configuration;
 mod detector;
 mod gossip;
+mod members;
 mod placement;
 mod preference;
 mod quorum;

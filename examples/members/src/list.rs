@@ -5,8 +5,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let args: Vec<String> = std::env::args().collect();
     let [_, id, listen, seeds] = &args[..] else { return Err("usage: ID HOST:PORT SEED,SEED".into()) };
     let mut members = synod_gossip::Members::join(id.parse()?, listen, [seeds]).await?;
-    while members.next().await.is_some() {
-        println!("{:?}", members.list().iter().map(|it| (it.id, it.state)).collect::<Vec<_>>());
+    while let Some(event) = members.next().await {
+        println!("{event}: {:?}", members.list().iter().map(|it| (it.id, it.state)).collect::<Vec<_>>());
     }
     Ok(())
 }

@@ -124,6 +124,7 @@ fn describe(event: &Event) -> String {
             format!("{change:?} {} {} {}", it.id, it.address, printable(&it.metadata)).trim_end().to_owned()
         }
         Event::Value(entry) => format!("Value {} {}", printable(&entry.key), printable(&entry.value)),
+        Event::Mismatch(mismatch) => format!("Mismatch: {mismatch}"),
         other => format!("{other:?}"),
     }
 }

@@ -135,13 +135,31 @@ fn f14_a_killed_member_that_starts_again_is_recognised_at_once() {
     lab.wait("a late restart", Worst::Start.time(), |lab| lab.all_trust(&ALL));
 }
 
+#[synod_slow::slow]
+#[test]
+fn hosts_that_map_their_own_name_to_loopback_get_addresses_that_others_can_use() {
+    // The hosts have no default route, so the first one finds its address only when others have called.
+    for listen in [["host1:7000", "host2:7000", "host3:7000"], ["0.0.0.0:7000"; 3]] {
+        let Some(mut lab) = network() else { return };
+        (1..).zip(listen).for_each(|(id, listen)| lab.launch_on_debian(id, listen));
+        let pairs = [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)];
+        lab.wait("usable addresses", Worst::Reunion.time(), |lab| {
+            pairs.iter().all(|&(by, about)| lab.address(by, about) == Some(&format!("10.0.0.{about}:7000")))
+        });
+    }
+}
+
 /// Starts all members and waits until they know each other.
 fn start() -> Option<Lab> {
-    match Lab::start(ALL.len() as u64, PERIOD) {
-        Ok(mut lab) => {
-            lab.wait("the first start", Worst::Start.time(), |lab| lab.all_trust(&ALL));
-            Some(lab)
-        }
+    let mut lab = network()?;
+    ALL.into_iter().for_each(|id| lab.launch(id));
+    lab.wait("the first start", Worst::Start.time(), |lab| lab.all_trust(&ALL));
+    Some(lab)
+}
+
+fn network() -> Option<Lab> {
+    match Lab::new(ALL.len() as u64, PERIOD) {
+        Ok(lab) => Some(lab),
         Err(reason) => {
             // Unlike `eprintln`, this is also shown if the test passes.
             let mut output = std::io::stderr();

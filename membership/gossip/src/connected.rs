@@ -4,12 +4,21 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use synod_membership::gossip::{Command, Entry, Gossip, Member, News, Packet};
+use synod_membership::gossip::{Change, Command, Entry, Gossip, Member, News, Packet};
 use synod_transport::ids::NodeId;
 use synod_transport::machine::{Effects, Event, Fatal, Input, Machine};
 use synod_transport::time::Instant;
 use synod_transport::trace::Value;
 use tokio::sync::watch;
+
+use crate::address::{is_global, source_for};
+
+/// What the application asks for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Request {
+    Command(Command),
+    Delete(Bytes),
+}
 
 /// What this node knows.
 #[derive(Clone, Debug, Default)]
@@ -22,10 +31,12 @@ pub(crate) struct View {
 pub(crate) trait AddressBook: Send {
     fn set(&self, id: NodeId, address: SocketAddr) -> Result<(), String>;
     fn remove(&self, id: NodeId);
+    /// Where the network has really found a member.
+    fn found_at(&self, id: NodeId) -> Option<SocketAddr>;
 }
 
 macro_rules! address_book {
-    ($peers:ty) => {
+    ($peers:ty, $found_at:ident) => {
         impl AddressBook for $peers {
             fn set(&self, id: NodeId, address: SocketAddr) -> Result<(), String> {
                 <$peers>::set(self, id, address).map_err(|error| error.to_string())
@@ -34,26 +45,38 @@ macro_rules! address_book {
             fn remove(&self, id: NodeId) {
                 <$peers>::remove(self, id);
             }
+
+            fn found_at(&self, id: NodeId) -> Option<SocketAddr> {
+                self.$found_at(id)
+            }
         }
     };
 }
 
-address_book!(synod_udp::Peers);
-address_book!(synod_tcp::Peers);
+address_book!(synod_udp::Peers, learned);
+address_book!(synod_tcp::Peers, reached);
 
 /// The protocol, connected to the network's address book and to the application.
 pub(crate) struct Connected {
     gossip: Gossip,
     peers: Box<dyn AddressBook>,
     view: watch::Sender<View>,
+    /// Where this node listens, if it may correct the address that it announces.
+    listen: Option<SocketAddr>,
+    /// The real addresses of members on other hosts that announce a loopback address.
+    found: BTreeMap<NodeId, SocketAddr>,
 }
 
 impl Connected {
-    pub(crate) fn new(gossip: Gossip, peers: Box<dyn AddressBook>) -> (Self, watch::Receiver<View>) {
-        let (view, reader) = watch::channel(View::default());
-        let connected = Self { gossip, peers, view };
+    pub(crate) fn new(gossip: Gossip, peers: Box<dyn AddressBook>, listen: Option<SocketAddr>) -> Self {
+        let connected =
+            Self { gossip, peers, view: watch::Sender::default(), listen, found: BTreeMap::new() };
         connected.show_own();
-        (connected, reader)
+        connected
+    }
+
+    pub(crate) fn view(&self) -> watch::Receiver<View> {
+        self.view.subscribe()
     }
 
     /// Copies this node's own member record and all values into the view. The protocol reports no `News` for local changes.
@@ -78,13 +101,42 @@ impl Connected {
         }
     }
 
-    fn show(&self, news: &News) {
+    /// Replaces loopback addresses that turn out to be on different hosts, because each maps its own name to loopback or had no route.
+    fn correct_addresses(&mut self, effects: &mut Effects<Packet, News>) {
+        let Some(me) = self.gossip.member(self.gossip.id()).map(|it| (it.id, it.address)) else { return };
+        let mut elsewhere = None;
+        for member in self.gossip.members().filter(|it| it.id != me.0 && it.state.is_live()) {
+            let found = || self.peers.found_at(member.id).filter(|it| is_global(*it));
+            let Some(address) = Some(member.address).filter(|it| is_global(*it)).or_else(found) else {
+                continue;
+            };
+            elsewhere = Some(address);
+            if address != member.address && self.found.insert(member.id, address) != Some(address) {
+                let member = Member { address, ..member.clone() };
+                self.view.send_modify(|view| drop(view.members.insert(member.id, member.clone())));
+                effects.report(None, News::Member(Change::Updated, member));
+            }
+        }
+        let Some((listen, other)) = self.listen.zip(elsewhere).filter(|_| !is_global(me.1)) else { return };
+        let own = if listen.ip().is_unspecified() { source_for(listen, other) } else { Some(listen.ip()) };
+        if let Some(own) = own.map(|ip| SocketAddr::new(ip, me.1.port())).filter(|it| is_global(*it)) {
+            self.gossip.set_address(own);
+            self.show_own();
+        }
+    }
+
+    fn show(&mut self, news: &mut News) {
         match news {
-            News::Member(_, member) => {
+            News::Member(change, member) => {
                 self.reach(member.id, member.address);
+                if is_global(member.address) || matches!(change, Change::Joined | Change::Restarted) {
+                    self.found.remove(&member.id);
+                }
+                member.address = self.found.get(&member.id).copied().unwrap_or(member.address);
                 self.view.send_modify(|view| drop(view.members.insert(member.id, member.clone())));
             }
             News::Forgotten(id) => {
+                self.found.remove(id);
                 self.peers.remove(*id);
                 self.view.send_modify(|view| drop(view.members.remove(id)));
             }
@@ -96,7 +148,7 @@ impl Connected {
 
 impl Machine for Connected {
     type Message = Packet;
-    type Command = Command;
+    type Command = Request;
     type News = News;
 
     fn id(&self) -> NodeId {
@@ -110,16 +162,37 @@ impl Machine for Connected {
     fn step(
         &mut self,
         now: Instant,
-        input: Input<'_, Packet, Command>,
+        input: Input<'_, Packet, Request>,
         effects: &mut Effects<Packet, News>,
     ) -> Result<(), Fatal> {
         let is_command = matches!(input, Input::Command { .. });
         let before = effects.events.len();
-        self.gossip.step(now, input, effects)?;
-        for event in effects.events.iter().skip(before) {
+        let is_wake = matches!(input, Input::Wake);
+        match input {
+            Input::Command { tag, command: Request::Delete(key) } => {
+                self.gossip.delete(now, tag, key, effects)
+            }
+            Input::Command { tag, command: Request::Command(command) } => {
+                self.gossip.step(now, Input::Command { tag, command }, effects)
+            }
+            Input::Message { from, message, .. } => {
+                self.gossip.step(now, Input::message(from, message), effects)
+            }
+            // The protocol refuses both, and has no storage.
+            Input::Propose { tag, .. } | Input::Read { tag } => {
+                self.gossip.step(now, Input::Read { tag }, effects)
+            }
+            Input::Wake | Input::Persisted(_) | Input::Snapshot { .. } => {
+                self.gossip.step(now, Input::Wake, effects)
+            }
+        }?;
+        for event in effects.events.iter_mut().skip(before) {
             if let Event::News { news, .. } = event {
                 self.show(news);
             }
+        }
+        if is_wake {
+            self.correct_addresses(effects);
         }
         if is_command || !self.is_shown() {
             self.show_own();

@@ -26,7 +26,7 @@ pub enum JoinError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MembersError {
-    /// Something was too long, or there were too many keys. Nothing has changed.
+    /// Something was too long, or there was no room for a key. The text names the remedy. Nothing has changed.
     #[error("{0}")]
     Rejected(&'static str),
     /// This instance has stopped, because another process uses its id or its runtime has ended.

@@ -1,47 +1,29 @@
 //! Which instances of an application are running.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use synod_membership::gossip::{Change, Command, Entry, Gossip, Member, News, Options};
+use synod_membership::gossip::{Command, Entry, Gossip, Member, News, Options};
 use synod_node::{Control, Handle};
-use synod_tcp::split_addresses;
+use synod_tcp::{TcpTransport, split_addresses};
 use synod_transport::host::Host;
 use synod_transport::ids::{Incarnation, LogIndex, NodeId};
+use synod_transport::machine::Machine as _;
 use synod_transport::net::{Inbound, Transport};
 use synod_transport::store::MemLogStore;
-use synod_udp::{UdpOptions, UdpTransport};
+use synod_udp::{Mismatch, UdpOptions, UdpTransport, Unauthenticated};
+use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
-use tokio::task::JoinHandle;
 
-use crate::address::resolve_all;
-use crate::connected::{AddressBook, Connected, View};
+use crate::address::{listen_for_others, reachable, resolve_all};
+use crate::connected::{Connected, Request, View};
 use crate::error::{JoinError, MembersError};
+use crate::event::Event;
 use crate::options::MemberOptions;
 use crate::seeds::Seeds;
-
-/// What has changed.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum Event {
-    /// A member has joined, failed, returned, left or changed.
-    Member(Change, Member),
-    /// A member that has failed or left long ago is no longer in the list.
-    Forgotten(u64),
-    /// Another member has set a value.
-    Value(Entry),
-    /// The health of this instance has changed, from 0 (good) to 8. It gets worse when others don't answer or when the process
-    /// was paused. What this instance says about others is less certain then.
-    Health(u32),
-    /// Another process uses the id of this one, which has therefore stopped taking part. Start it again with another id. The two
-    /// notice each other after several periods.
-    Replaced,
-    /// So many events were waiting that this number of them was dropped. [`Members::list`] is up to date.
-    Missed(u64),
-}
 
 /// The instances of an application that know each other.
 ///
@@ -50,7 +32,7 @@ pub enum Event {
 ///
 /// - Start: [`join`](Self::join), or [`start`](Self::start) with more options
 /// - Ask: [`list`](Self::list), [`value`](Self::value), [`next`](Self::next)
-/// - Tell others: [`set_metadata`](Self::set_metadata), [`set`](Self::set)
+/// - Tell others: [`set_metadata`](Self::set_metadata), [`set`](Self::set), [`delete`](Self::delete)
 /// - End: [`leave`](Self::leave). If you drop this value instead, the others believe that the process has crashed.
 #[derive(Debug)]
 pub struct Members {
@@ -60,7 +42,9 @@ pub struct Members {
     control: Control<Connected>,
     view: watch::Receiver<View>,
     events: broadcast::Receiver<News>,
-    seeds: Option<JoinHandle<()>>,
+    mismatches: Option<broadcast::Receiver<Mismatch>>,
+    /// Closed when the sockets are closed and all tasks have ended. Nothing is ever sent.
+    running: watch::Receiver<()>,
 }
 
 impl Members {
@@ -97,13 +81,18 @@ impl Members {
         options.check()?;
         let id = NodeId::new(options.id);
         let listen = resolve(&options.listen).await?;
+        let mut seeds = Seeds::look_up(split_addresses(&options.seeds), listen).await;
+        let records = seeds.records();
+        let allows_others =
+            options.keys.is_some() || options.unauthenticated == Unauthenticated::AcceptTheRisk;
+        let listen =
+            if allows_others { listen_for_others(&options.listen, listen, &records) } else { listen };
         let mut udp = UdpOptions::new(options.cluster_id(), id, listen);
         udp.keys = options.keys.clone();
         udp.unauthenticated = options.unauthenticated;
-        let network = UdpTransport::bind(udp).await?;
-        let address = options.advertise.unwrap_or_else(|| reachable(network.local_addr()));
+        let mut network = UdpTransport::bind(udp).await?;
+        let address = reachable(options.advertise.unwrap_or(network.local_addr()), &records);
 
-        let mut seeds = Seeds::look_up(split_addresses(&options.seeds), listen).await;
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let incarnation = Incarnation::new(u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX));
         let mut gossip = Options::new(id, incarnation, address);
@@ -112,29 +101,39 @@ impl Members {
         gossip.metadata = options.metadata.clone();
         gossip.period = options.period;
 
-        let peers = network.peers();
-        seeds.apply(&peers)?;
-        let mut members = Self::run(gossip, network, Box::new(peers.clone()), false);
-        members.seeds = Some(tokio::spawn(seeds.follow(peers)));
+        let (peers, mismatches) = (network.peers(), network.mismatches());
+        if let Err(error) = seeds.apply(&peers) {
+            network.shutdown().await;
+            return Err(error.into());
+        }
+        let listen = options.advertise.is_none().then(|| network.local_addr());
+        let machine = Connected::new(Gossip::new(gossip), Box::new(peers.clone()), listen);
+        let mut members = Self::run(machine, address, network, seeds.follow(peers), false);
+        members.mismatches = Some(mismatches);
         members.wait_for_others(options.period).await;
         Ok(members)
     }
 
-    /// Runs the protocol on any network.
+    /// Runs the protocol on any network. `upkeep` runs next to it, and ends when the network is closed.
     fn run(
-        gossip: Options,
+        machine: Connected,
+        address: SocketAddr,
         network: impl Transport + Inbound + Send + 'static,
-        peers: Box<dyn AddressBook>,
+        upkeep: impl Future<Output = ()> + Send + 'static,
         is_inline: bool,
     ) -> Self {
-        let (id, address) = (gossip.id, gossip.address);
-        let (machine, view) = Connected::new(Gossip::new(gossip), peers);
+        let (id, view) = (machine.id(), machine.view());
         let host = Host::new(machine, MemLogStore::new(), LogIndex::ZERO);
         let options = synod_node::Options { fast_service: is_inline, ..synod_node::Options::default() };
         let (node, driver) = synod_node::start(host, network, (), options);
         let (control, events) = (driver.control(), driver.control().news());
-        tokio::spawn(driver.run());
-        Self { id, address, node, control, view, events, seeds: None }
+        let (ended, running) = watch::channel(());
+        tokio::spawn(async move {
+            // The driver logs its error, and the next command fails.
+            let (_outcome, ()) = tokio::join!(biased; driver.run(), upkeep);
+            drop(ended);
+        });
+        Self { id, address, node, control, view, events, mismatches: None, running }
     }
 
     /// All known members, including this one and those that have failed recently, sorted by id.
@@ -147,7 +146,7 @@ impl Members {
         self.id.get()
     }
 
-    /// Where others reach this instance.
+    /// Where others reach this instance, as far as it knew at its start. [`list`](Self::list) has the current address.
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
@@ -155,17 +154,17 @@ impl Members {
     /// Waits for the next change. `None` once this instance has stopped. If you stop waiting, no event is lost.
     pub async fn next(&mut self) -> Option<Event> {
         loop {
-            return Some(match self.events.recv().await {
-                Ok(News::Member(change, member)) => Event::Member(change, member),
-                Ok(News::Value(entry)) => Event::Value(entry),
-                Ok(News::Health(health)) => Event::Health(health),
-                Ok(News::Replaced) => Event::Replaced,
-                Ok(News::Forgotten(id)) => Event::Forgotten(id.get()),
-                // Answers to commands go to those who gave them.
-                Ok(News::Done | News::Rejected(_)) => continue,
-                Err(broadcast::error::RecvError::Lagged(count)) => Event::Missed(count),
-                Err(broadcast::error::RecvError::Closed) => return None,
-            });
+            let news = tokio::select! {
+                biased;
+                Some(mismatch) = next_mismatch(self.mismatches.as_mut()) => return Some(Event::Mismatch(mismatch)),
+                news = self.events.recv() => news,
+            };
+            match news.map(Event::from_news) {
+                Ok(None) => {}
+                Ok(event) => return event,
+                Err(RecvError::Lagged(count)) => return Some(Event::Missed(count)),
+                Err(RecvError::Closed) => return None,
+            }
         }
     }
 
@@ -177,13 +176,24 @@ impl Members {
         self.command(Command::SetMetadata(metadata.into())).await
     }
 
-    /// Sets a small value that all members will know. If several set it at the same time, one of them wins. A value that is set right after
-    /// the start replaces what the group knew before.
+    /// Sets a small value that all members will know. It stays until somebody [deletes](Self::delete) it, also after this instance has ended.
+    ///
+    /// The later of two writes wins, also right after a start or across a partition, if its instance still runs when the two meet. Otherwise,
+    /// or if they are closer together than a message takes, one of them wins everywhere.
     ///
     /// # Errors
     /// When the key is longer than 64 bytes or the value than 512, when there are already 256 keys, or this instance has stopped.
     pub async fn set(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<(), MembersError> {
         self.command(Command::Set { key: key.into(), value: value.into() }).await
+    }
+
+    /// Deletes a key on all members, whoever has set it. That makes room for another key. It is ordered against other writes like
+    /// [`set`](Self::set).
+    ///
+    /// # Errors
+    /// When the key is longer than 64 bytes, when it is unknown and there is no room for its tombstone, or this instance has stopped.
+    pub async fn delete(&self, key: impl Into<Bytes>) -> Result<(), MembersError> {
+        self.request(Request::Delete(key.into())).await
     }
 
     /// The value of a key, as far as this instance knows.
@@ -205,15 +215,21 @@ impl Members {
     }
 
     /// Says goodbye, so that the others don't have to find out, and stops. The values that this instance has set are sent with the
-    /// goodbye, once. They are lost if it knows no other member yet.
-    pub async fn leave(self) {
+    /// goodbye, once. They are lost if it knows no other member yet. When this returns, the port is free and all tasks have ended.
+    pub async fn leave(mut self) {
         // Ignore the error: it means that this instance has stopped already.
         let _ = self.command(Command::Leave).await;
         self.node.stop().await;
+        // Nothing is ever sent: this ends when the other side is dropped.
+        let _ = self.running.changed().await;
     }
 
     async fn command(&self, command: Command) -> Result<(), MembersError> {
-        match self.control.command(command).await {
+        self.request(Request::Command(command)).await
+    }
+
+    async fn request(&self, request: Request) -> Result<(), MembersError> {
+        match self.control.command(request).await {
             Ok(News::Rejected(reason)) => Err(MembersError::Rejected(reason)),
             Ok(_) => Ok(()),
             Err(_) => Err(MembersError::Stopped),
@@ -227,27 +243,38 @@ impl Members {
     }
 }
 
-impl Drop for Members {
-    fn drop(&mut self) {
-        self.seeds.iter().for_each(JoinHandle::abort);
-    }
-}
-
-/// Runs the protocol on a network whose addresses are in `peers`.
+/// Runs the protocol on the port of a node. `is_inline` means that the network is simulated.
 pub fn run_on_tcp(
     gossip: Options,
-    network: impl Transport + Inbound + Send + 'static,
+    network: TcpTransport,
     peers: synod_tcp::Peers,
     is_inline: bool,
 ) -> Members {
-    Members::run(gossip, network, Box::new(peers), is_inline)
+    // The system's routes say nothing about a simulated network.
+    let listen = Some(network.local_addr()).filter(|it| !(is_inline && it.ip().is_unspecified()));
+    let address = gossip.address;
+    let machine = Connected::new(Gossip::new(gossip), Box::new(peers.clone()), listen);
+    Members::run(machine, address, network, async move { peers.closed().await }, is_inline)
 }
 
 /// Another handle of the same instance.
 pub fn subscribe(members: &Members) -> Members {
     let (node, control, view) = (members.node.clone(), members.control.clone(), members.view.clone());
-    let events = control.news();
-    Members { id: members.id, address: members.address, node, events, control, view, seeds: None }
+    let (events, running) = (control.news(), members.running.clone());
+    let mismatches = members.mismatches.as_ref().map(broadcast::Receiver::resubscribe);
+    Members { id: members.id, address: members.address, node, events, control, view, mismatches, running }
+}
+
+/// `None` if there will be no more.
+async fn next_mismatch(mismatches: Option<&mut broadcast::Receiver<Mismatch>>) -> Option<Mismatch> {
+    let mismatches = mismatches?;
+    loop {
+        match mismatches.recv().await {
+            // A mismatch that lasts is reported again.
+            Err(RecvError::Lagged(_)) => {}
+            received => return received.ok(),
+        }
+    }
 }
 
 /// The first address of `host:port`.
@@ -257,21 +284,4 @@ async fn resolve(address: &str) -> Result<SocketAddr, JoinError> {
         .await
         .and_then(first)
         .map_err(|source| JoinError::Address { address: address.to_owned(), source })
-}
-
-/// An address that others can use. If this process listens on all of its addresses, that is the one from which it would send.
-fn reachable(mut address: SocketAddr) -> SocketAddr {
-    if address.ip().is_unspecified() {
-        // Connecting a UDP socket sends nothing. These networks are reserved for documentation.
-        let source = |any: IpAddr, far: IpAddr| {
-            let socket = UdpSocket::bind((any, 0)).ok()?;
-            socket.connect((far, 9)).and_then(|()| socket.local_addr()).ok().map(|it| it.ip())
-        };
-        let v4 = source(Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(192, 0, 2, 1).into());
-        let v6 =
-            || source(Ipv6Addr::UNSPECIFIED.into(), Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into());
-        let outgoing = v4.or_else(|| address.is_ipv6().then(v6).flatten());
-        address.set_ip(outgoing.unwrap_or(Ipv4Addr::LOCALHOST.into()));
-    }
-    address
 }

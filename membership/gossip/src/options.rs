@@ -16,13 +16,14 @@ use crate::error::JoinError;
 pub struct MemberOptions {
     /// The id of this instance. No other running instance may have it.
     pub id: u64,
-    /// The address to listen on, with UDP and TCP, such as `0.0.0.0:7000`.
+    /// The address to listen on, with UDP and TCP, such as `0.0.0.0:7000`. With keys, a name that this host maps to
+    /// loopback, as Debian does with its own name, stands for all addresses. `localhost` and IP addresses mean what they say.
     pub listen: String,
     /// Addresses of some other instances. Names are looked up again from time to time.
     pub seeds: Vec<String>,
     /// The address that others use, if it isn't the one that this instance listens on, such as behind NAT.
     pub advertise: Option<SocketAddr>,
-    /// The name of the group. Instances with different names ignore each other.
+    /// The name of the group. Instances with different names stay apart, and report a [`Mismatch`](crate::Mismatch).
     pub cluster: String,
     /// Secret keys that all instances share. Needed if any of them is on another host.
     pub keys: Option<Keys>,

@@ -1,5 +1,6 @@
 //! Resolves the seeds' host names periodically, because their addresses can change, for example when a container moves.
 
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -32,12 +33,16 @@ impl Seeds {
     pub(crate) async fn look_up(names: Vec<String>, own: SocketAddr) -> Self {
         let seeds = names.into_iter().map(|name| Seed { name, records: Vec::new(), aliases: Vec::new() });
         let mut seeds = Self { own, seeds: seeds.collect(), turn: 0 };
-        seeds.refresh().await;
+        seeds.refresh(&mut JoinSet::new()).await;
         let mut ids = (0..=u64::MAX).rev().map(NodeId::new);
         for seed in &mut seeds.seeds {
             seed.aliases.extend(ids.by_ref().take(seed.records.len().clamp(1, MAX_ALIASES)));
         }
         seeds
+    }
+
+    pub(crate) fn records(&self) -> Vec<SocketAddr> {
+        self.seeds.iter().flat_map(|seed| seed.records.clone()).collect()
     }
 
     pub(crate) fn aliases(&self) -> Vec<NodeId> {
@@ -54,10 +59,19 @@ impl Seeds {
         self.seeds.iter().filter_map(set).fold(Ok(()), Result::and)
     }
 
+    /// Looks the names up again and again, until the transport is closed.
     pub(crate) async fn follow(mut self, peers: Peers) {
         loop {
-            tokio::time::sleep(LOOKUP_INTERVAL).await;
-            self.refresh().await;
+            let mut lookups = JoinSet::new();
+            let refresh = async {
+                tokio::time::sleep(LOOKUP_INTERVAL).await;
+                self.refresh(&mut lookups).await;
+            };
+            tokio::select! {
+                biased;
+                () = peers.closed() => return lookups.shutdown().await,
+                () = refresh => {}
+            }
             if let Err(error) = self.apply(&peers) {
                 tracing::warn!("a seed can't be used: {error}");
             }
@@ -65,11 +79,12 @@ impl Seeds {
     }
 
     /// Looks up all names at once, so that slow lookups don't add up.
-    async fn refresh(&mut self) {
-        let look_up = async |(at, name): (usize, String)| (at, resolve_all(&name).await);
-        let lookups: JoinSet<_> =
-            self.seeds.iter().map(|it| it.name.clone()).enumerate().map(look_up).collect();
-        for (at, found) in lookups.join_all().await {
+    async fn refresh(&mut self, lookups: &mut JoinSet<(usize, io::Result<Vec<SocketAddr>>)>) {
+        for (at, name) in self.seeds.iter().map(|it| it.name.clone()).enumerate() {
+            lookups.spawn(async move { (at, resolve_all(&name).await) });
+        }
+        // A lookup is cancelled only if the runtime ends.
+        while let Some(Ok((at, found))) = lookups.join_next().await {
             match (self.seeds.get_mut(at), found) {
                 (Some(seed), Ok(mut found)) => {
                     if found.iter().any(|it| is_same_family(self.own, *it)) {

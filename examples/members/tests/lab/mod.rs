@@ -34,18 +34,18 @@ struct Seen {
     /// Such as `Failed`.
     change: String,
     about: u64,
+    address: String,
 }
 
 impl Lab {
-    /// Creates the network and starts members with the ids 1 to `count`. Returns the reason if this system doesn't allow it.
-    pub(crate) fn start(count: u64, period: Duration) -> Result<Self> {
+    /// Creates the network for members with the ids 1 to `count`. Returns the reason if this system doesn't allow it.
+    pub(crate) fn new(count: u64, period: Duration) -> Result<Self> {
         static LABS: AtomicU32 = AtomicU32::new(0);
         let name = format!("synod-{}-{}", std::process::id(), LABS.fetch_add(1, Ordering::Relaxed));
         let (sender, events) = channel();
         let (running, seen, began) = (BTreeMap::new(), Vec::new(), Instant::now());
-        let mut lab = Self { name, count, period, running, sender, events, seen, began };
+        let lab = Self { name, count, period, running, sender, events, seen, began };
         lab.connect()?;
-        (1..=count).for_each(|id| lab.launch(id));
         Ok(lab)
     }
 
@@ -61,6 +61,7 @@ impl Lab {
             ip(&format!("-n {switch} link set port{id} master switch up"))?;
             ip(&format!("-n {computer} address add 10.0.0.{id}/24 dev net"))?;
             ip(&format!("-n {computer} link set net up"))?;
+            ip(&format!("-n {computer} link set lo up"))?;
         }
         ip(&format!("netns exec {switch} true"))
     }
@@ -74,6 +75,24 @@ impl Lab {
         for other in 1..=self.count {
             command.args(["--seed", &format!("10.0.0.{other}:7000")]);
         }
+        self.run(id, command);
+    }
+
+    /// Starts a member on a host that maps its own name to 127.0.1.1, as Debian does. The first host is the only seed.
+    pub(crate) fn launch_on_debian(&mut self, id: u64, listen: &str) {
+        let ip = |host| if host == id { "127.0.1.1".to_owned() } else { format!("10.0.0.{host}") };
+        let hosts: Vec<_> = (1..=self.count).map(|host| format!("{} host{host}", ip(host))).collect();
+        // `ip netns exec` gives the process its own mounts.
+        let script = r#"file=$(mktemp) && echo "$HOSTS" >$file && mount --bind $file /etc/hosts && rm $file && exec "$@""#;
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &self.computer(id), "sh", "-c", script, "sh"]);
+        command.args([env!("CARGO_BIN_EXE_synod-members"), &id.to_string(), "--listen", listen]);
+        command.args(["--seed", "host1:7000", "--period-ms", &self.period.as_millis().to_string()]);
+        command.env("HOSTS", hosts.join("\n"));
+        self.run(id, command);
+    }
+
+    fn run(&mut self, id: u64, mut command: Command) {
         command.env("MEMBERS_KEY", "only for tests, 32 bytes or more");
         let (member, _, output) = Process::with_pipes(&mut command).unwrap();
         let sender = self.sender.clone();
@@ -138,6 +157,11 @@ impl Lab {
         members.iter().all(|by| others.iter().all(|about| is_right(*by, *about)))
     }
 
+    /// The address that one member has last reported for another one.
+    pub(crate) fn address(&self, by: u64, about: u64) -> Option<&str> {
+        self.seen.iter().rfind(|seen| (seen.by, seen.about) == (by, about)).map(|seen| seen.address.as_str())
+    }
+
     /// How often `members` have reported this about `others`.
     pub(crate) fn count(&self, members: &[u64], change: &str, others: &[u64]) -> usize {
         let reports = self.seen.iter().filter(|seen| seen.change == change);
@@ -147,8 +171,8 @@ impl Lab {
     /// Everything that running members have reported, in order.
     pub(crate) fn reports(&self) -> String {
         let line = |seen: &Seen| {
-            let Seen { at, by, change, about } = seen;
-            format!("{:6.2} s: {by} says: {change} {about}\n", (*at - self.began).as_secs_f32())
+            let Seen { at, by, change, about, address } = seen;
+            format!("{:6.2} s: {by} says: {change} {about} {address}\n", (*at - self.began).as_secs_f32())
         };
         self.seen.iter().map(line).collect()
     }
@@ -171,8 +195,9 @@ fn read_events(by: u64, output: ChildStdout, sender: &Sender<Seen>) {
     for line in BufReader::new(output).lines().map_while(Result::ok) {
         let mut words = line.split(' ');
         let (Some(change), Some(Ok(about))) = (words.next(), words.next().map(str::parse)) else { continue };
+        let address = words.next().unwrap_or_default().to_owned();
         // If nobody listens, the test is over.
-        let _ = sender.send(Seen { at: Instant::now(), by, change: change.to_owned(), about });
+        let _ = sender.send(Seen { at: Instant::now(), by, change: change.to_owned(), about, address });
     }
 }
 

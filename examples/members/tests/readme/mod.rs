@@ -19,5 +19,5 @@ fn two_instances_find_each_other_by_host_name() {
         nodes.start(at, nodes.command(env!("CARGO_BIN_EXE_member-list"), &arguments)).unwrap();
     }
     let both = "[(n1, Alive), (n2, Alive)]";
-    (0..2).for_each(|at| assert_eq!(nodes.process(at).unwrap().wait_for_line(both).unwrap(), both));
+    (0..2).for_each(|at| assert!(nodes.process(at).unwrap().wait_for_line(both).unwrap().ends_with(both)));
 }

@@ -1,0 +1,87 @@
+//! `synod-gossip` on real sockets. Its tests are here, which saves a test program.
+
+mod hosts;
+
+use std::net::{TcpListener, UdpSocket};
+use std::time::Duration;
+
+use synod_gossip::{Event, Keys, MemberOptions, Members};
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+
+fn options(id: u64, seeds: &[&Members]) -> MemberOptions {
+    let mut options = MemberOptions::new(id, "127.0.0.1:0", seeds.iter().map(|it| it.address().to_string()));
+    options.period = Duration::from_millis(50);
+    options
+}
+
+/// The next event that fulfils a condition.
+async fn event(members: &mut Members, is_wanted: impl Fn(&Event) -> bool) -> Event {
+    let wanted = async {
+        loop {
+            if let Some(event) = Some(members.next().await.expect("it runs")).filter(&is_wanted) {
+                return event;
+            }
+        }
+    };
+    timeout(Duration::from_secs(20), wanted).await.expect("the event")
+}
+
+#[tokio::test]
+async fn the_port_is_free_and_the_tasks_are_gone_when_leave_returns() {
+    // No other test uses this address, so none can take the port meanwhile.
+    let mut options = options(1, &[]);
+    options.listen = if cfg!(target_os = "linux") { "127.65.0.1:0" } else { "127.0.0.1:0" }.into();
+    let members = Members::start(options).await.unwrap();
+    let address = members.address();
+    let _caller = std::net::TcpStream::connect(address).unwrap();
+    members.set("key", "value").await.unwrap();
+    members.leave().await;
+    assert_eq!(Handle::current().metrics().num_alive_tasks(), 0);
+    UdpSocket::bind(address).unwrap();
+    TcpListener::bind(address).unwrap();
+}
+
+#[tokio::test]
+async fn members_with_different_keys_both_learn_the_reason() {
+    let keys = |byte| Some(Keys::new([byte; 32]).unwrap());
+    for (first, second, reasons) in [
+        (keys(1), keys(2), ["another key"; 2]),
+        (keys(1), None, ["has no keys, but", "has keys, but"]),
+        (None, keys(2), ["has keys, but", "has no keys, but"]),
+        (None, None, ["another cluster"; 2]),
+    ] {
+        let mut one = options(1, &[]);
+        one.keys = first;
+        let one = Members::start(one).await.unwrap();
+        // Only member 2 has a seed, so member 1 never contacts it.
+        let mut two = options(2, &[&one]);
+        if reasons[0] == "another cluster" {
+            two.cluster = "other".into();
+        }
+        two.keys = second;
+        let two = Members::start(two).await.unwrap();
+        let others = [two.address(), one.address()];
+        for ((mut members, other), reason) in [one, two].into_iter().zip(others).zip(reasons) {
+            let text = event(&mut members, |it| matches!(it, Event::Mismatch(_))).await.to_string();
+            assert!(text.contains(reason) && text.contains(&other.to_string()), "{text}");
+            assert_eq!(members.list().len(), 1);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_deleted_key_makes_room_for_another_one() {
+    let one = Members::start(options(1, &[])).await.unwrap();
+    for key in 0..256 {
+        one.set(key.to_string(), "x").await.unwrap();
+    }
+    let refused = one.set("new", "x").await.unwrap_err();
+    assert!(refused.to_string().contains("delete"), "{refused}");
+    let mut two = Members::start(options(2, &[&one])).await.unwrap();
+    event(&mut two, |it| matches!(it, Event::Value(entry) if entry.key == "7")).await;
+    one.delete("7").await.unwrap();
+    one.set("new", "x").await.unwrap();
+    event(&mut two, |it| *it == Event::Deleted("7".into())).await;
+    assert_eq!((one.value(b"7"), two.value(b"7"), one.values().len()), (None, None, 256));
+}
