@@ -1,6 +1,7 @@
 //! A configuration: the members of a cluster at one point of its log.
 
 use core::fmt;
+use core::net::SocketAddr;
 
 use synod_transport::ids::NodeId;
 use synod_transport::quorum::{Members, NodeSet, QuorumError, QuorumSystem as _};
@@ -164,6 +165,15 @@ impl Configuration {
     #[must_use]
     pub fn reserve_ids_below(self, id: NodeId) -> Self {
         Self { next_id: self.next_id.max(id), ..self }
+    }
+
+    /// The same configuration with other addresses, for showing it. This is no change of the cluster.
+    #[must_use]
+    pub fn map_addresses(mut self, mut address: impl FnMut(NodeId, SocketAddr) -> SocketAddr) -> Self {
+        for (id, member) in self.ids.ids().iter().zip(&mut self.members) {
+            member.address = address(*id, member.address);
+        }
+        self
     }
 
     /// Whether this id belongs to no member and never will again.

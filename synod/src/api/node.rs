@@ -83,8 +83,15 @@ impl<V: Service + Send + 'static> Node<V> {
     }
 
     /// The members, as far as this node knows. A node that has just joined knows only itself.
+    ///
+    /// If a member's host maps its own name to loopback, the member is listed at the address at which this node is connected to it. This node
+    /// itself, and members that it doesn't reach, keep the address that they have resolved.
     pub fn members(&self) -> Configuration {
-        self.running.group.members()
+        let changes = &self.running.group.changes;
+        changes.members().map_addresses(|id, logged| {
+            let located = changes.locate(id).filter(|_| logged.ip().to_canonical().is_loopback());
+            located.map_or(logged, |(address, _)| address)
+        })
     }
 
     /// Whether this node has finished joining: it has the data, has replaced its former self, and votes if it wants to.

@@ -30,6 +30,14 @@ async fn a_rebooting_node_stays_a_member_although_all_hosts_resolve_their_own_na
         }
         let mut nodes = running(starting).await;
         assert!(nodes.iter().all(|node| node.address().to_string() == "127.0.1.1:7000"));
+        pass(Duration::from_secs(3)).await;
+        for node in &nodes {
+            let (listed, own) = (node.members(), node.identity().id);
+            for (other, host) in nodes.iter().map(|it| it.identity().id).zip(&hosts).filter(|it| it.0 != own)
+            {
+                assert_eq!(listed.get(other).unwrap().address.ip(), host.ip, "{protocol}");
+            }
+        }
         // In the first turn, an operator has removed the former self. In the second one, the node that has joined before leads.
         for (sum, (leader, replaced, rebooting)) in (1..).zip([(1, 4, 3), (6, 1, 2)]) {
             assert_eq!(nodes[0].call(&1).await, Ok(sum));
