@@ -85,6 +85,12 @@ pub trait TimeSource {
     fn lag(&self) -> Duration {
         Duration::ZERO
     }
+
+    /// Whether [`wall`](Self::wall) shows the operating system's clock. Id generators and hybrid clocks on such sources coordinate within their
+    /// process, so that a new one doesn't repeat the values of another. The default is `false`, which keeps simulated nodes independent.
+    fn is_system(&self) -> bool {
+        false
+    }
 }
 
 macro_rules! forward_time_source {
@@ -104,6 +110,9 @@ macro_rules! forward_time_source {
             }
             fn lag(&self) -> Duration {
                 (**self).lag()
+            }
+            fn is_system(&self) -> bool {
+                (**self).is_system()
             }
         }
     )*};
@@ -170,6 +179,10 @@ impl TimeSource for SystemTime {
 
     fn wall(&self) -> Duration {
         std::time::UNIX_EPOCH.elapsed().unwrap_or_default()
+    }
+
+    fn is_system(&self) -> bool {
+        true
     }
 }
 

@@ -49,6 +49,9 @@ mod linux {
                 fn lag(&self) -> Duration {
                     $lag
                 }
+                fn is_system(&self) -> bool {
+                    true
+                }
             }
         };
     }
@@ -106,6 +109,9 @@ macro_rules! portable {
                 return clock_monotonic();
                 #[cfg(not(target_vendor = "apple"))]
                 return CLOCK.monotonic();
+            }
+            fn is_system(&self) -> bool {
+                true
             }
         })*
     };

@@ -60,6 +60,9 @@ macro_rules! clocks {
             fn lag(&self) -> Duration {
                 host::LAG
             }
+            fn is_system(&self) -> bool {
+                true
+            }
         }
     )*};
 }
