@@ -278,25 +278,24 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
     ) -> Result<(u64, NodeId<L>), GeneratorError> {
         let (start, mut slot) = self.current();
         let (mut index, mut others) = (start, self.shared.spares.len());
+        let mut stepped_back = false;
         loop {
             let reading = Self::reading(now)?;
-            let refusal = match slot.take(count, reading, &self.limits, &self.shared.ceiling) {
+            let refusal = match slot.take(count, reading, stepped_back, &self.limits, &self.shared.ceiling) {
                 Ok(first) => {
                     self.switch(start, index);
                     return Ok((first, slot.node));
                 }
-                Err(refusal) => refusal,
-            };
-            if matches!(refusal, Refusal::Backward { .. }) {
-                let seen = slot.seen.load(Ordering::Acquire);
-                now = read_again().unwrap_or(now);
-                if L::ticks_of(now) >= seen {
+                Err(Refusal::Behind { seen }) => {
+                    now = read_again().unwrap_or(now);
+                    stepped_back = L::ticks_of(now) < seen;
                     continue;
                 }
-            }
+                Err(refusal) => refusal,
+            };
             match self.spill(index, reading, refusal) {
                 Some(other) if others > 0 => {
-                    (index, slot, others) = (other, self.slot(other), others - 1);
+                    (index, slot, others, stepped_back) = (other, self.slot(other), others - 1, false);
                 }
                 _ => return Err(self.explain(refusal, now)),
             }
@@ -328,9 +327,9 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
             GeneratorError::NotYet { wait: wait.max(Duration::from_nanos(1)) }
         };
         match refusal {
-            Refusal::Backward { until: Some(until), .. } | Refusal::Exhausted { until: Some(until) } => {
-                wait(until)
-            }
+            Refusal::Behind { seen: until }
+            | Refusal::Backward { until: Some(until), .. }
+            | Refusal::Exhausted { until: Some(until) } => wait(until),
             Refusal::Backward { by, until: None } => GeneratorError::Backward { by: L::span_of(by) },
             Refusal::Exhausted { until: None } => GeneratorError::Exhausted,
             Refusal::Ceiling if self.waits_at_ceiling => {

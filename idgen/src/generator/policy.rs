@@ -41,8 +41,8 @@ impl Default for Backward {
 /// What to do when all ids of a tick are used up, although the clock did not step back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Exhausted {
-    /// Wait for the next tick, which is at most one tick away. This is the default, since ids are then never ahead of
-    /// the clock.
+    /// Wait for the next tick, which is at most one tick away. This is the default, since ids are then ahead of the
+    /// clock only after a step back that [`Backward::Borrow`] allows.
     #[default]
     Wait,
     /// Use ids of the next ticks, up to this far ahead of the clock. Then wait.

@@ -10,13 +10,15 @@
 //! two calls can get the same position, since only one of them moves `next` past it.
 //!
 //! Whether a call may take positions after tick `r` depends on the policy. There are two reasons why `next` can be
-//! ahead: the clock stepped back (`r < seen`), or the ids of the tick are used up (`r ≥ seen`).
+//! ahead: the clock stepped back (`r < seen`), or the ids of the tick are used up (`r ≥ seen`). But `r < seen` also
+//! holds if the thread was preempted after its reading. So it counts as a step back only if `r` was read after `seen`.
 //!
 //! Memory ordering: uniqueness only depends on the order in which `next` changes, so `Relaxed` would be enough for it.
 //! But a thread whose reading is a little old must not mistake another thread's later tick for one that is used up. So
 //! `seen` is raised before `next` is released, and a thread that acquires `next` also sees that `seen`. The fast path
-//! does not change `seen` and can be relaxed: a read-modify-write passes on what was released before it. The ceiling
-//! is acquired, so that a thread that sees a raised ceiling also sees that it was stored.
+//! does not change `seen` and can be relaxed: a read-modify-write passes on what was released before it. `seen` is
+//! released and acquired too, so that a reading after it is at least as late. The ceiling is acquired, so that a thread
+//! that sees a raised ceiling also sees that it was stored.
 
 use super::policy::{Backward, Exhausted, Options, Start};
 use crate::layout::{Fields, Layout, Position};
@@ -56,8 +58,9 @@ pub(super) enum BackwardTicks {
 /// Why no position was taken, in ticks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Refusal {
-    /// The clock is `by` ticks behind its latest reading. The reading may just be old, because another thread used a
-    /// later one. If the policy is to wait, `until` is the tick to wait for.
+    /// The reading is before the tick `seen`, but it may just be old. Read the clock again.
+    Behind { seen: u64 },
+    /// The clock is `by` ticks behind its latest reading. If the policy is to wait, `until` is the tick to wait for.
     Backward { by: u64, until: Option<u64> },
     /// The ids of the allowed ticks are used up. If the policy is to wait, `until` is the tick to wait for.
     Exhausted { until: Option<u64> },
@@ -131,11 +134,12 @@ impl<L: Layout> Slot<L> {
     }
 
     /// Takes `count` consecutive positions and returns the first. `count` is at least one, and `reading` is before the
-    /// layout's end.
+    /// layout's end. The policy for a step back applies only if the caller knows that the clock has `stepped_back`.
     pub(super) fn take(
         &self,
         count: u64,
         reading: u64,
+        stepped_back: bool,
         limits: &Limits,
         ceiling: &AtomicU64,
     ) -> Result<u64, Refusal> {
@@ -149,12 +153,15 @@ impl<L: Layout> Slot<L> {
                 return Err(if ceiling == L::END { Refusal::End } else { Refusal::Ceiling });
             }
             let ahead = (last >> L::SEQUENCE_BITS).saturating_sub(reading);
-            let seen = self.seen.load(Ordering::Relaxed);
+            let seen = self.seen.load(Ordering::Acquire);
             if ahead > 0 {
+                if reading < seen && !stepped_back {
+                    return Err(Refusal::Behind { seen });
+                }
                 limits.check(reading, seen, ahead)?;
             }
             if seen < reading {
-                self.seen.fetch_max(reading, Ordering::Relaxed);
+                self.seen.fetch_max(reading, Ordering::Release);
             }
             match self.next.compare_exchange_weak(next, last + 1, Ordering::Release, Ordering::Acquire) {
                 Ok(_) => return Ok(first),

@@ -259,6 +259,23 @@ fn a_later_reading_of_another_thread_causes_no_error() {
 }
 
 #[test]
+fn a_later_reading_of_another_thread_causes_no_id_from_the_future() {
+    holds("generator: no id is from the future", Bound::All, || {
+        let wall = Settable::at(TICK);
+        let generator = generator(Options::default(), &wall);
+        let other = Arc::clone(&generator);
+        let thread = spawn(move || {
+            wall.set(TICK + 1);
+            other.next_block(2)
+        });
+        let mine = generator.next_block(1);
+        for id in [mine, thread.join()].into_iter().flatten().flatten() {
+            assert!(Id::<Tiny>::from_u64(id).unwrap().tick() <= TICK + 1, "an id is from the future");
+        }
+    });
+}
+
+#[test]
 fn ids_of_a_new_tick_are_not_older_than_the_reading() {
     holds("generator: no id is older than its reading", Bound::All, || {
         let wall = Settable::at(TICK);

@@ -2,7 +2,7 @@
 
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use synod_idgen::generator::{Generator, GeneratorError};
 use synod_idgen::layout::{Id, Position, Twitter};
@@ -149,16 +149,24 @@ fn idgen_p05_a_thread_does_not_wait_forever_for_a_clock_that_has_stopped() {
 
 #[test]
 fn threads_that_wait_get_all_ids_of_each_tick_in_order() {
-    // The system's clock may step back during the test.
-    let start = Instant::now();
-    let now = move || START + start.elapsed();
+    const TICKS: u64 = 20;
+    // Time passes only when a thread has to wait, so the result doesn't depend on the host's speed.
+    let millis = AtomicU64::new(0);
+    let time = |millis| START + Duration::from_millis(millis);
+    let now = || time(millis.load(Ordering::SeqCst));
     let generator = Generator::with_clock(node(7), wall::from_fn(now)).unwrap();
-    let given = Given::new(Position::at(now()), 1 << 30);
-    let next = || {
-        let id = generator.next().unwrap();
-        assert!(id.time() <= now(), "an id from the future");
-        id
+    let given = Given::new(Position::at(START), 1 << 20);
+    let next = || loop {
+        let before = millis.load(Ordering::SeqCst);
+        match generator.try_next() {
+            Ok(id) => {
+                assert!(id.time() <= now(), "an id from the future");
+                return id;
+            }
+            Err(GeneratorError::NotYet { .. }) => millis.fetch_max(before + 1, Ordering::SeqCst),
+            Err(other) => panic!("{other}"),
+        };
     };
-    race(2, 40_000, &given, || next).unwrap();
-    assert_eq!(given.count(), 80_000);
+    race(2, TICKS * 4096 / 2, &given, || next).unwrap();
+    assert_eq!((given.count(), generator.high_water()), (TICKS * 4096, Position::at(time(TICKS))));
 }

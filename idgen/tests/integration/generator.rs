@@ -6,3 +6,4 @@ mod extremes;
 mod policies;
 mod reference;
 mod sequence_start;
+mod stale_readings;
