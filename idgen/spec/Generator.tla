@@ -24,6 +24,7 @@
 
    Differences from the code:
 
+   - A process stands for all its generators of a node, and reads its clock and gives an id atomically. See `Readings`.
    - The code takes a node and raises its ceiling in one call.
    - If the wall clock is behind, a new ceiling is one tick ahead here, and a thousandth to an eighth of a window in the
      code.
