@@ -19,31 +19,33 @@ use synod_idgen::uuid::{V7Generator, V7Options};
 use synod_idgen::wall::{Coarse, System, TimeSource};
 use synod_idgen::{Ksuid, Ulid, Uuid};
 
-/// Borrows from later milliseconds, since a benchmark asks for more than 4096 ids in each.
-fn borrowing<W: TimeSource>(wall: W) -> Generator<Twitter, W> {
+/// Borrows from later milliseconds, since a benchmark asks for more than 4096 ids in each. Generators of one node
+/// share their position, so each case has its own.
+fn borrowing<W: TimeSource>(node: u64, wall: W) -> Generator<Twitter, W> {
     let options = Options { exhausted: Exhausted::Borrow(Duration::from_secs(86_400)), ..Options::default() };
-    Generator::builder(NodeId::new(1).unwrap()).options(options).build(wall).unwrap()
+    Generator::builder(NodeId::new(node).unwrap()).options(options).build(wall).unwrap()
 }
 
 fn snowflake(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("snowflake");
     group.throughput(Throughput::Elements(1));
-    let (system, coarse) = (borrowing(System), borrowing(Coarse));
+    let (system, coarse) = (borrowing(1, System), borrowing(2, Coarse));
     group.bench_function("borrowing", |b| b.iter(|| system.try_next().unwrap()));
     group.bench_function("borrowing, two threads", |b| on_two_threads(b, || system.try_next().unwrap()));
     group.bench_function("borrowing, coarse", |b| b.iter(|| coarse.try_next().unwrap()));
-    group.bench_function("buffer of 256", |b| buffered(b, System));
-    group.bench_function("buffer of 256, coarse", |b| buffered(b, Coarse));
+    group.bench_function("a generator for each id", |b| b.iter(|| borrowing(7, System).try_next().unwrap()));
+    group.bench_function("buffer of 256", |b| buffered(b, 3, System));
+    group.bench_function("buffer of 256, coarse", |b| buffered(b, 4, Coarse));
 
     group.throughput(Throughput::Elements(256));
     group.bench_function("block of 256", |b| {
-        let generator = borrowing(System);
+        let generator = borrowing(5, System);
         b.iter(|| generator.reserve(256).unwrap().map(black_box).count());
     });
 
     group.throughput(Throughput::Elements(2));
     group.bench_function("buffer of 256, coarse, on each of two threads", |b| {
-        let generator = borrowing(Coarse);
+        let generator = borrowing(6, Coarse);
         b.iter_custom(|ids| {
             time_two_threads(|| {
                 let mut buffer = generator.buffered(256);
@@ -55,8 +57,8 @@ fn snowflake(criterion: &mut Criterion) {
     });
 }
 
-fn buffered(bencher: &mut Bencher<'_>, wall: impl TimeSource) {
-    let generator = borrowing(wall);
+fn buffered(bencher: &mut Bencher<'_>, node: u64, wall: impl TimeSource) {
+    let generator = borrowing(node, wall);
     let mut buffer = generator.buffered(256);
     bencher.iter(|| buffer.try_next().unwrap());
 }

@@ -214,6 +214,10 @@ pub(crate) mod machine {
                 fn lag(&self) -> Duration {
                     $source.lag()
                 }
+
+                fn is_system(&self) -> bool {
+                    true
+                }
             }
         };
     }
@@ -278,6 +282,10 @@ pub(crate) mod wall {
 
         fn lag(&self) -> Duration {
             self.0.lag()
+        }
+
+        fn is_system(&self) -> bool {
+            self.0.is_system()
         }
     }
 }

@@ -6,6 +6,9 @@
 //!
 //! Threads share a generator by reference. There are no locks and no background threads.
 //!
+//! Generators on the system's clock that have the same layout and node share that position within their process. So you can
+//! create one for each call. The crate's README lists the exceptions under "Limits".
+//!
 //! A generator can't know two things by itself: which ids an earlier run of the same node made (see
 //! [`Builder::resume`]), and whether another process uses the same node (see [`Ownership`]).
 
@@ -32,7 +35,7 @@ pub use builder::Builder;
 pub use error::{BuildError, GeneratorError};
 pub use policy::{Backward, Exhausted, Options, Start};
 pub use range::IdRange;
-use slot::{Limits, Refusal, Slot};
+use slot::{Limits, Refusal, Slot, registered};
 pub use wait::Timer;
 
 use crate::layout::{Fields, Id, Layout, Position, time_left};
@@ -51,7 +54,7 @@ use crate::wall::TimeSource;
 /// * *Its state*: [`high_water`](Self::high_water), [`marks`](Self::marks), [`time_left`](Self::time_left).
 /// * *Changes*: [`raise_ceiling`](Self::raise_ceiling), [`adopt`](Self::adopt).
 ///
-/// A call that fails changes nothing.
+/// A call that fails uses up no id.
 ///
 /// ```
 /// use core::time::Duration;
@@ -135,6 +138,9 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
 
     /// The next id at a given time since 1970, without reading the clock. For state machines and simulations.
     ///
+    /// If this or [`reserve_at`](Self::reserve_at) is a generator's first call, its ids depend only on its own calls. It then doesn't
+    /// share its position with other generators of its node, so that replicas in one process make the same ids.
+    ///
     /// # Errors
     /// Any [`GeneratorError`] except `Length` and `Stalled`.
     pub fn try_next_at(&self, since_1970: Duration) -> Result<Id<L>, GeneratorError> {
@@ -214,7 +220,7 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
         if self.ceiling() < Position::END {
             self.shared.ceiling = AtomicU64::new(from.as_u64());
         }
-        self.shared.first = Slot::new(node, from);
+        self.shared.first = Slot::new(node, from, registered(node, &self.wall, self.ceiling()));
         self.shared.spares = Box::default();
         self.shared.current = AtomicU64::new(0);
         self.ownership = ownership;
@@ -261,11 +267,11 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
     /// thread may just have used a later one. So the clock is read again before the step is believed.
     #[inline(never)]
     fn take(&self, count: u64, now: Duration) -> Result<(u64, NodeId<L>), GeneratorError> {
-        self.take_by(count, now, || Some(self.wall.wall()))
+        self.take_by(count, now, true)
     }
 
     fn take_at(&self, count: u64, now: Duration) -> Result<(u64, NodeId<L>), GeneratorError> {
-        self.take_by(count, now, || None)
+        self.take_by(count, now, false)
     }
 
     /// Takes positions from the current slot, or from a spare one if the clock stepped back. The generator only
@@ -274,20 +280,21 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
         &self,
         count: u64,
         mut now: Duration,
-        read_again: impl Fn() -> Option<Duration>,
+        from_clock: bool,
     ) -> Result<(u64, NodeId<L>), GeneratorError> {
         let (start, mut slot) = self.current();
         let (mut index, mut others) = (start, self.shared.spares.len());
         let mut stepped_back = false;
         loop {
             let reading = Self::reading(now)?;
-            let refusal = match slot.take(count, reading, stepped_back, &self.limits, &self.shared.ceiling) {
+            let (cursor, ceiling) = (slot.choose(from_clock), &self.shared.ceiling);
+            let refusal = match slot.take(cursor, count, reading, stepped_back, &self.limits, ceiling) {
                 Ok(first) => {
                     self.switch(start, index);
                     return Ok((first, slot.node));
                 }
                 Err(Refusal::Behind { seen }) => {
-                    now = read_again().unwrap_or(now);
+                    now = if from_clock { self.wall.wall() } else { now };
                     stepped_back = L::ticks_of(now) < seen;
                     continue;
                 }

@@ -56,6 +56,8 @@ mod platform;
 #[cfg(any(feature = "std", feature = "generators"))]
 mod process;
 pub mod random;
+#[cfg(feature = "generators")]
+mod registry;
 #[cfg(feature = "schemars")]
 mod schema;
 #[cfg(feature = "generators")]

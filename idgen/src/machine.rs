@@ -1,4 +1,4 @@
-//! Gives every generator a node of its own.
+//! Gives every process a node of its own.
 //!
 //! If two processes use the same node, they make the same ids. There are four ways to prevent that:
 //!

@@ -22,7 +22,8 @@ pub type Snowflake = Generator<Twitter>;
 pub type SnowflakeId = Id<Twitter>;
 
 impl<L: Layout> Generator<L> {
-    /// A generator with the system's clock and default options. No other generator may use the same node, which is one of:
+    /// A generator with the system's clock and default options. It continues after the ids of all generators that this process has
+    /// created in the same way for this layout and node. Other processes need other nodes. The node is one of:
     ///
     /// * a number: `7` or `"7"`;
     /// * the name of a pod in a StatefulSet: `"web-7"` (see [`from_text`]);

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use super::error::BuildError;
 use super::policy::{Backward, Options};
-use super::slot::{Limits, Slot};
+use super::slot::{Limits, Slot, registered};
 use super::{Generator, Shared};
 use crate::layout::{Fields, Layout, Position, time_left};
 use crate::node::{Always, NodeId, Ownership};
@@ -81,7 +81,8 @@ impl<L: Layout, H: Ownership> Builder<L, H> {
         self.node
     }
 
-    /// Sets the first [ceiling](Generator::ceiling). By default, it is the end of the layout.
+    /// Sets the first [ceiling](Generator::ceiling). By default, it is the end of the layout. The positions up to a ceiling count as
+    /// granted to this generator alone, so it doesn't share its position with other generators of its node.
     pub fn ceiling(self, ceiling: Position<L>) -> Self {
         Self { ceiling, ..self }
     }
@@ -126,12 +127,13 @@ impl<L: Layout, H: Ownership> Builder<L, H> {
         if left < self.least_left {
             return Err(BuildError::EndsSoon { left, layout: L::NAME });
         }
+        let slot = |node, from| Slot::new(node, from, registered(node, &wall, self.ceiling));
         Ok(Generator {
             shared: Shared {
-                first: Slot::new(self.node, self.from),
+                first: slot(self.node, self.from),
                 ceiling: AtomicU64::new(self.ceiling.as_u64()),
                 current: AtomicU64::new(0),
-                spares: self.spares.into_iter().map(|(node, from)| Slot::new(node, from)).collect(),
+                spares: self.spares.into_iter().map(|(node, from)| slot(node, from)).collect(),
             },
             limits: Limits::new::<L>(&self.options),
             options: self.options,

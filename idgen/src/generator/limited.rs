@@ -38,7 +38,7 @@ impl<L: Layout, W: TimeSource, H: Ownership> Limited for Generator<L, W, H> {
 
     fn restore(&mut self, stored: Position<L>) {
         for slot in core::iter::once(&mut self.shared.first).chain(&mut self.shared.spares) {
-            *slot = Slot::new(slot.node, slot.mark().max(stored));
+            *slot = Slot::new(slot.node, slot.mark().max(stored), slot.registered);
         }
         self.shared.ceiling = AtomicU64::new(stored.as_u64());
     }

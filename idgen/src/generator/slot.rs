@@ -13,6 +13,9 @@
 //! ahead: the clock stepped back (`r < seen`), or the ids of the tick are used up (`r ≥ seen`). But `r < seen` also
 //! holds if the thread was preempted after its reading. So it counts as a step back only if `r` was read after `seen`.
 //!
+//! `next` and `seen` are a cursor. Generators on the system's clock take theirs from the [registry](crate::registry), so all
+//! generators of a node in a process act like the threads of one. `spec/Readings.tla` specifies that, and old readings.
+//!
 //! Memory ordering: uniqueness only depends on the order in which `next` changes, so `Relaxed` would be enough for it.
 //! But a thread whose reading is a little old must not mistake another thread's later tick for one that is used up. So
 //! `seen` is raised before `next` is released, and a thread that acquires `next` also sees that `seen`. The fast path
@@ -23,16 +26,25 @@
 use super::policy::{Backward, Exhausted, Options, Start};
 use crate::layout::{Fields, Layout, Position};
 use crate::node::NodeId;
+use crate::registry::{self, Cursor};
 use crate::sync::{AtomicU64, Ordering};
+use crate::wall::TimeSource;
 
-/// The positions of a node, in a cache line of their own.
+/// The values of [`Slot::choice`].
+const UNDECIDED: u64 = 0;
+const OWN: u64 = 1;
+const REGISTERED: u64 = 2;
+
+/// The positions of a node.
 #[derive(Debug)]
-#[repr(align(64))]
 pub(super) struct Slot<L: Layout> {
-    /// The lowest unused position. Invariant: it only grows, up to [`Position::END`].
-    pub(super) next: AtomicU64,
-    /// The latest tick that a clock reading showed. Invariant: it only grows.
-    pub(super) seen: AtomicU64,
+    own: Cursor,
+    /// The cursor that other generators of this node use too, if this one may.
+    pub(super) registered: Option<&'static Cursor>,
+    /// Which of the two is in use. Invariant: it changes once, before the first position is taken.
+    choice: AtomicU64,
+    /// No position is below it. It reaches the cursor only with an id, so a floor that the policy refuses affects nobody else.
+    floor: u64,
     pub(super) node: NodeId<L>,
 }
 
@@ -110,42 +122,74 @@ impl Limits {
 }
 
 impl<L: Layout> Slot<L> {
-    /// A node whose earlier ids are all below `from`.
-    pub(super) fn new(node: NodeId<L>, from: Position<L>) -> Self {
-        let last = from.as_u64().saturating_sub(1) >> L::SEQUENCE_BITS;
-        Self { next: AtomicU64::new(from.as_u64()), seen: AtomicU64::new(last), node }
+    /// A node whose earlier ids are all below `from`, or below the `registered` cursor.
+    pub(super) fn new(node: NodeId<L>, from: Position<L>, registered: Option<&'static Cursor>) -> Self {
+        Self {
+            own: Cursor::default(),
+            registered,
+            choice: AtomicU64::new(UNDECIDED),
+            floor: from.as_u64(),
+            node,
+        }
     }
 
     /// All used positions are below it.
     pub(super) fn mark(&self) -> Position<L> {
-        Position::known(self.next.load(Ordering::Relaxed))
+        let next = self.chosen().map_or(0, |cursor| cursor.next.load(Ordering::Relaxed));
+        Position::known(next.max(self.floor))
+    }
+
+    /// The cursor for a call. The first call decides for all: if its time isn't `from_clock`, the generator belongs to a
+    /// state machine or a simulation, whose ids must not depend on the rest of the process.
+    pub(super) fn choose(&self, from_clock: bool) -> &Cursor {
+        self.chosen().unwrap_or_else(|| {
+            let wanted = if from_clock { REGISTERED } else { OWN };
+            let first = self.choice.compare_exchange(UNDECIDED, wanted, Ordering::Relaxed, Ordering::Relaxed);
+            self.registered.filter(|_| first.err().unwrap_or(wanted) == REGISTERED).unwrap_or(&self.own)
+        })
+    }
+
+    #[inline]
+    fn chosen(&self) -> Option<&Cursor> {
+        let Some(registered) = self.registered else { return Some(&self.own) };
+        match self.choice.load(Ordering::Relaxed) {
+            REGISTERED => Some(registered),
+            OWN => Some(&self.own),
+            _ => None,
+        }
     }
 
     /// The fast path, which is inlined: tries once to take one position, in a tick that was seen before.
     #[inline]
     pub(super) fn take_one(&self, reading: u64, limits: &Limits, ceiling: &AtomicU64) -> Option<u64> {
-        let next = self.next.load(Ordering::Relaxed);
+        let cursor = self.chosen()?;
+        let next = cursor.next.load(Ordering::Relaxed);
         let ahead = (next >> L::SEQUENCE_BITS).wrapping_sub(reading);
         let is_plain = ahead <= limits.lead
-            && reading == self.seen.load(Ordering::Relaxed)
+            && reading == cursor.seen.load(Ordering::Relaxed)
+            && next >= self.floor
             && next < ceiling.load(Ordering::Acquire);
-        (is_plain && self.next.compare_exchange(next, next + 1, Ordering::Relaxed, Ordering::Relaxed).is_ok())
-            .then_some(next)
+        (is_plain
+            && cursor.next.compare_exchange(next, next + 1, Ordering::Relaxed, Ordering::Relaxed).is_ok())
+        .then_some(next)
     }
 
     /// Takes `count` consecutive positions and returns the first. `count` is at least one, and `reading` is before the
     /// layout's end. The policy for a step back applies only if the caller knows that the clock has `stepped_back`.
     pub(super) fn take(
         &self,
+        cursor: &Cursor,
         count: u64,
         reading: u64,
         stepped_back: bool,
         limits: &Limits,
         ceiling: &AtomicU64,
     ) -> Result<u64, Refusal> {
-        let mut next = self.next.load(Ordering::Acquire);
+        // A clock behind the last position below the floor has stepped back.
+        let floor_tick = self.floor.saturating_sub(1) >> L::SEQUENCE_BITS;
+        let mut next = cursor.next.load(Ordering::Acquire);
         loop {
-            let first = first::<L>(next, reading, count, limits.start);
+            let first = first::<L>(next.max(self.floor), reading, count, limits.start);
             // No ceiling is above `u64::MAX`, so saturating is enough.
             let last = first.saturating_add(count - 1);
             let ceiling = ceiling.load(Ordering::Acquire);
@@ -153,22 +197,33 @@ impl<L: Layout> Slot<L> {
                 return Err(if ceiling == L::END { Refusal::End } else { Refusal::Ceiling });
             }
             let ahead = (last >> L::SEQUENCE_BITS).saturating_sub(reading);
-            let seen = self.seen.load(Ordering::Acquire);
+            let stored = cursor.seen.load(Ordering::Acquire);
+            let seen = stored.max(floor_tick);
             if ahead > 0 {
                 if reading < seen && !stepped_back {
                     return Err(Refusal::Behind { seen });
                 }
                 limits.check(reading, seen, ahead)?;
             }
-            if seen < reading {
-                self.seen.fetch_max(reading, Ordering::Release);
+            if stored < seen.max(reading) {
+                cursor.seen.fetch_max(seen.max(reading), Ordering::Release);
             }
-            match self.next.compare_exchange_weak(next, last + 1, Ordering::Release, Ordering::Acquire) {
+            match cursor.next.compare_exchange_weak(next, last + 1, Ordering::Release, Ordering::Acquire) {
                 Ok(_) => return Ok(first),
                 Err(seen) => next = seen,
             }
         }
     }
+}
+
+/// The cursor that a generator shares with others of its node. A simulated clock has its own time. A generator that starts with a ceiling
+/// was granted its positions, and different grantors may use the same node for unrelated ids.
+pub(super) fn registered<L: Layout>(
+    node: NodeId<L>,
+    wall: &impl TimeSource,
+    ceiling: Position<L>,
+) -> Option<&'static Cursor> {
+    (wall.is_system() && ceiling == Position::END).then(|| registry::cursor::<L>(node.get()))?
 }
 
 /// The first position to take: the next one, or the start of the current tick if that is later. Blocks start at zero.

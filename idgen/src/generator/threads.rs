@@ -2,6 +2,7 @@
 
 mod naive;
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -13,6 +14,7 @@ use synod_transport::time::Instant;
 use super::{Backward, Exhausted, Generator, GeneratorError, Options};
 use crate::layout::{Id, Position};
 use crate::node::NodeId;
+use crate::registry::Cursor;
 use crate::wall::TimeSource;
 
 crate::layout! {
@@ -180,6 +182,37 @@ fn two_threads_get_different_ids() {
     });
 }
 
+/// A generator that shares this cursor, as it would on the system's clock.
+fn sharing(cursor: &'static Cursor, from: u64) -> Generator<Tiny, Settable> {
+    let builder = Generator::builder(node(1)).options(borrowing()).resume(position(from));
+    let mut generator = builder.build(Settable::at(TICK)).unwrap();
+    generator.shared.first.registered = Some(cursor);
+    generator
+}
+
+#[test]
+fn two_generators_of_a_node_get_different_ids() {
+    holds("generator: generators of one node share no id", Bound::All, || {
+        let cursor = Box::leak(Box::default());
+        let floor = (TICK << 1) + 1;
+        let (plain, resumed) = (sharing(cursor, 0), sharing(cursor, floor));
+        let thread = spawn(move || [plain.next_id().unwrap(), plain.next_id().unwrap()]);
+        let mine = resumed.try_next().unwrap();
+        assert!(mine.position() >= position(floor), "an id is below the floor");
+        assert_unique([&thread.join()[..], &[mine.as_u64()]].concat());
+    });
+}
+
+#[test]
+fn the_first_calls_agree_on_a_cursor() {
+    holds("generator: a reading and a given time choose one cursor", Bound::All, || {
+        let generator = Arc::new(sharing(Box::leak(Box::default()), 0));
+        let other = Arc::clone(&generator);
+        let thread = spawn(move || other.try_next_at(Duration::from_millis(TICK)).unwrap().as_u64());
+        assert_unique([generator.next_id().unwrap(), thread.join()].into());
+    });
+}
+
 #[test]
 fn three_threads_get_different_ids() {
     holds("generator: three threads", Bound::Preemptions(3), || {
@@ -311,7 +344,7 @@ fn a_call_does_not_alternate_between_two_nodes_forever() {
         let generator = builder.build(Settable::at(TICK)).unwrap();
         // On each node, a thread has stored a later reading but has not taken its id yet.
         for slot in generator.slots() {
-            slot.seen.fetch_max(TICK + 4, Ordering::Relaxed);
+            slot.choose(true).seen.fetch_max(TICK + 4, Ordering::Relaxed);
         }
         let refused = generator.reserve_at(2, Duration::from_millis(TICK));
         assert_eq!(refused.err(), Some(GeneratorError::Backward { by: Duration::from_millis(4) }));
@@ -339,7 +372,7 @@ fn a_reading_that_another_thread_stored_is_used_even_if_it_took_no_id() {
         let generator = generator(Options::default(), &wall);
         generator.next_id().unwrap();
         wall.set(TICK + 1);
-        generator.shared.first.seen.fetch_max(TICK + 1, Ordering::Relaxed);
+        generator.shared.first.choose(true).seen.fetch_max(TICK + 1, Ordering::Relaxed);
         let id = Id::<Tiny>::from_u64(generator.next_id().unwrap()).unwrap();
         assert_eq!((id.tick(), id.sequence()), (TICK + 1, 0));
     });

@@ -32,6 +32,7 @@ use super::error::UuidError;
 use super::fields::{LAST_TICK, Node, TIME_BITS, ticks_of};
 use crate::process::Process;
 use crate::random::{Random, RandomError};
+use crate::registry::{self, Cursor};
 use crate::sync::{AtomicU64, Ordering};
 use crate::wall::TimeSource;
 
@@ -66,7 +67,9 @@ impl Default for TimeOptions {
 #[derive(Debug)]
 pub struct TimeGenerator<W> {
     /// Invariant: it only grows.
-    last: AtomicU64,
+    own: AtomicU64,
+    /// Takes the place of `own` if other generators may have the same node and clock.
+    registered: Option<&'static Cursor>,
     /// Which 16 clock sequences belong to this run, from 0 to 1023.
     run: u16,
     node: Node,
@@ -81,12 +84,12 @@ impl<W: TimeSource> TimeGenerator<W> {
     /// # Errors
     /// [`RandomError`].
     pub fn new(wall: W, random: &impl Random, options: TimeOptions) -> Result<Self, RandomError> {
-        Self::with_node(wall, Node::random(random)?, random, options)
+        Ok(Self::with_run(wall, Node::random(random)?, random_run(random)?, options))
     }
 
-    /// Uses your node and a random clock sequence. Only one generator may use a node at a time, since there are only
-    /// 1024 groups of clock sequences to choose from. For one generator after another, `restore` guarantees different
-    /// ones.
+    /// Uses your node and a random clock sequence. On the system's clock, the generators of a node in one process never
+    /// repeat each other's ids. Other processes need other nodes, since there are only 1024 groups of clock sequences to
+    /// choose from. For one process after another, `restore` guarantees different ones.
     ///
     /// # Errors
     /// [`RandomError`].
@@ -96,13 +99,21 @@ impl<W: TimeSource> TimeGenerator<W> {
         random: &impl Random,
         options: TimeOptions,
     ) -> Result<Self, RandomError> {
-        Ok(Self::with_run(wall, node, random_run(random)?, options))
+        Ok(Self::with_run(wall, node, random_run(random)?, options).registered())
     }
 
     fn with_run(wall: W, node: Node, run: u16, options: TimeOptions) -> Self {
         let max_lead = u64::try_from(options.max_lead.as_nanos() / 100).unwrap_or(LAST_TICK);
-        let (last, process) = (AtomicU64::new(0), Process::current());
-        Self { last, run, node, max_lead, process, wall }
+        let (own, process) = (AtomicU64::new(0), Process::current());
+        Self { own, registered: None, run, node, max_lead, process, wall }
+    }
+
+    /// Continues after the ids that other generators of this node have made from the system's clock.
+    fn registered(self) -> Self {
+        let [a, b, c, d, e, f] = self.node.to_bytes();
+        let folded = u16::from_be_bytes([a ^ c ^ e, b ^ d ^ f]);
+        let registered = self.wall.is_system().then(|| registry::cursor::<Node>(folded.into())).flatten();
+        Self { registered, ..self }
     }
 
     /// The next id of version 1.
@@ -130,7 +141,7 @@ impl<W: TimeSource> TimeGenerator<W> {
 
     /// The clock sequence of the last id.
     pub fn clock_sequence(&self) -> u16 {
-        self.sequence(self.last.load(Ordering::Relaxed))
+        self.sequence(self.last().load(Ordering::Relaxed))
     }
 
     fn advance(&self) -> Result<(u64, u16), UuidError> {
@@ -142,14 +153,18 @@ impl<W: TimeSource> TimeGenerator<W> {
     }
 
     fn advance_at(&self, wall: u64) -> Result<u64, UuidError> {
-        let mut last = self.last.load(Ordering::Relaxed);
+        let mut last = self.last().load(Ordering::Relaxed);
         loop {
             let next = self.after(last, wall)?;
-            match self.last.compare_exchange_weak(last, next, Ordering::Relaxed, Ordering::Relaxed) {
+            match self.last().compare_exchange_weak(last, next, Ordering::Relaxed, Ordering::Relaxed) {
                 Ok(_) => return Ok(next),
                 Err(other) => last = other,
             }
         }
+    }
+
+    fn last(&self) -> &AtomicU64 {
+        self.registered.map_or(&self.own, |cursor| &cursor.next)
     }
 
     /// What follows after `last`, at the clock's tick.

@@ -51,6 +51,7 @@ mod layouts;
 mod machine_lock;
 mod no_std;
 mod one_liners;
+mod per_call;
 mod restarts;
 #[cfg(feature = "serde")]
 mod serialize;
