@@ -30,6 +30,10 @@ pub(crate) mod hybrid {
         fn lag(&self) -> Duration {
             self.0.lag()
         }
+
+        fn is_system(&self) -> bool {
+            self.0.is_system()
+        }
     }
 
     #[cfg(feature = "durable")]

@@ -5,6 +5,7 @@ mod jumps;
 mod offset;
 mod overflow;
 mod paper;
+mod per_call;
 mod restart;
 mod serialize;
 mod simulation;

@@ -4,6 +4,7 @@ mod demand;
 mod jump;
 #[cfg(feature = "durable")]
 mod limited;
+mod young;
 
 use core::fmt;
 use core::time::Duration;
@@ -35,6 +36,9 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// Every stamp is greater than all stamps that this clock has given or accepted before. A failed call changes only the
 /// statistics, and may ask for a higher [`bound`](Self::bound).
 ///
+/// Use one clock for each node. On the system's time, the first 256 stamps of a clock also follow those of the process's other new clocks, so a
+/// clock that is created for each call gives rising stamps too. But it doesn't know the remote stamps that the others have received.
+///
 /// ```
 /// use core::time::Duration;
 /// use synod_clock::hybrid::{HybridClock, Timestamp, from_fn};
@@ -63,7 +67,7 @@ pub struct HybridClock<
     resolution: core::marker::PhantomData<L>,
 }
 
-/// The state shared by threads, in a single cache line. Everything except `shift` is a packed stamp.
+/// The state shared by threads, in a single cache line. Everything except `shift` and `young` is a packed stamp.
 #[derive(Debug)]
 #[repr(align(64))]
 struct State {
@@ -78,6 +82,8 @@ struct State {
     /// If the clock is further ahead than this, it needs a closer look: either it exceeds the maximum lead, or the wall
     /// clock was set back.
     watch: u64,
+    /// How many more stamps must differ from those of other new clocks.
+    young: AtomicU64,
 }
 
 /// The limits as differences of packed stamps. The logical part is full, so that only whole ticks can exceed a limit.
@@ -190,6 +196,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
                 mark: AtomicU64::new(u64::MAX),
                 shift: AtomicU64::new(0),
                 watch,
+                young: AtomicU64::new(if source.is_system() { young::YOUNG_STAMPS } else { 0 }),
             },
             counters: Counters::new(),
             demand: Demand { stamp: AtomicU64::new(0), stalled_at: AtomicU64::new(u64::MAX), wait: None },
@@ -370,6 +377,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
         if next < state.bound.load(Ordering::Acquire)
             && next - wall <= state.watch
             && wall < state.mark.load(Ordering::Relaxed)
+            && state.young.load(Ordering::Relaxed) == 0
             && state.last.compare_exchange(last, next, Ordering::Relaxed, Ordering::Relaxed).is_ok()
         {
             if next & L::LOGICAL_MASK == 0 && next != wall {
@@ -384,9 +392,10 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
     #[cold]
     #[inline(never)]
     fn advance_with_care(&self, wall: u64, floor: u64) -> Result<Timestamp<L>, HybridError> {
+        let least = self.least_stamp(wall);
         let mut last = self.state.last.load(Ordering::Relaxed);
         loop {
-            let next = wall.max(last.max(floor).saturating_add(1));
+            let next = least.max(last.max(floor).saturating_add(1));
             self.check(wall, floor, next)?;
             match self.state.last.compare_exchange_weak(last, next, Ordering::Relaxed, Ordering::Relaxed) {
                 Ok(_) => {
