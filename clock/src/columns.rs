@@ -2,6 +2,15 @@
 //!
 //! A hybrid timestamp is stored as bytes. As a `BIGINT`, it would turn negative in 2041 with the default resolution.
 
+#[cfg(feature = "sqlx")]
+mod postgres;
+#[cfg(feature = "rusqlite")]
+mod sqlite;
+#[cfg(any(feature = "sqlx-postgres", feature = "rusqlite"))]
+mod text;
+#[cfg(any(feature = "sqlx-postgres", feature = "rusqlite"))]
+pub(crate) mod timestamp;
+
 use crate::UnixTime;
 use crate::hybrid::{NodeTimestamp, Resolution, Timestamp};
 #[cfg(feature = "smear")]
@@ -9,9 +18,33 @@ use crate::smear::TaiTime;
 
 type Error = Box<dyn core::error::Error + Send + Sync>;
 
-/// Stores a type as another one, which the driver already knows. `$store` must preserve the order, and `$load` may fail.
+/// Binds a type as another one, which the driver already knows. `$store` must preserve the order.
+macro_rules! parameter {
+    ($type:ty $(where $parameter:ident: $bound:path)?, $stored:ty, $store:expr) => {
+        #[cfg(feature = "sqlx")]
+        impl<'q, DB: sqlx::Database, $($parameter: $bound)?> sqlx::Encode<'q, DB> for $type
+        where
+            $stored: sqlx::Encode<'q, DB>,
+        {
+            fn encode_by_ref(&self, buffer: &mut DB::ArgumentBuffer) -> Result<sqlx::encode::IsNull, Error> {
+                <$stored as sqlx::Encode<'q, DB>>::encode($store(*self).into(), buffer)
+            }
+        }
+
+        #[cfg(feature = "rusqlite")]
+        impl<$($parameter: $bound)?> rusqlite::ToSql for $type {
+            fn to_sql(&self) -> rusqlite::Result<rusqlite::types::ToSqlOutput<'_>> {
+                Ok(<$stored>::from($store(*self)).into())
+            }
+        }
+    };
+}
+
+/// Like `parameter`, and reads the type from the same column. `$load` may fail.
 macro_rules! column {
     ($type:ty $(where $parameter:ident: $bound:path)?, $stored:ty, $store:expr, $load:expr) => {
+        parameter!($type $(where $parameter: $bound)?, $stored, $store);
+
         #[cfg(feature = "sqlx")]
         impl<DB: sqlx::Database, $($parameter: $bound)?> sqlx::Type<DB> for $type
         where
@@ -23,16 +56,6 @@ macro_rules! column {
 
             fn compatible(column: &DB::TypeInfo) -> bool {
                 <$stored>::compatible(column)
-            }
-        }
-
-        #[cfg(feature = "sqlx")]
-        impl<'q, DB: sqlx::Database, $($parameter: $bound)?> sqlx::Encode<'q, DB> for $type
-        where
-            $stored: sqlx::Encode<'q, DB>,
-        {
-            fn encode_by_ref(&self, buffer: &mut DB::ArgumentBuffer) -> Result<sqlx::encode::IsNull, Error> {
-                <$stored as sqlx::Encode<'q, DB>>::encode($store(*self).into(), buffer)
             }
         }
 
@@ -54,13 +77,6 @@ macro_rules! column {
         }
 
         #[cfg(feature = "rusqlite")]
-        impl<$($parameter: $bound)?> rusqlite::ToSql for $type {
-            fn to_sql(&self) -> rusqlite::Result<rusqlite::types::ToSqlOutput<'_>> {
-                Ok(<$stored>::from($store(*self)).into())
-            }
-        }
-
-        #[cfg(feature = "rusqlite")]
         impl<$($parameter: $bound)?> rusqlite::types::FromSql for $type {
             fn column_result(value: rusqlite::types::ValueRef<'_>) -> rusqlite::types::FromSqlResult<Self> {
                 $load(<$stored>::column_result(value)?).map_err(rusqlite::types::FromSqlError::Other)
@@ -69,7 +85,8 @@ macro_rules! column {
     };
 }
 
-column!(UnixTime, i64, Self::as_nanos, |nanos| Ok::<_, Error>(Self::from_nanos(nanos)));
+// The modules `postgres` and `sqlite` read it.
+parameter!(UnixTime, i64, Self::as_nanos);
 #[cfg(feature = "smear")]
 column!(TaiTime, i64, Self::as_nanos, |nanos| Ok::<_, Error>(Self::from_nanos(nanos)));
 column!(Timestamp<L> where L: Resolution, Vec<u8>, Self::to_bytes, |bytes: Vec<u8>| exactly(&bytes).map(Self::from_bytes));

@@ -22,7 +22,7 @@
 //! In reading order: [`Resolution`] and [`Timestamp`] define a stamp; [`TimeSource`] is the source of readings; [`Options`]
 //! and [`HybridClock`]; `Durable` makes restarts safe; [`NodeTimestamp`] gives a total order.
 
-mod civil;
+pub(crate) mod civil;
 mod clock;
 mod error;
 mod node;
@@ -31,7 +31,7 @@ mod resolution;
 #[cfg(feature = "serde")]
 mod serialize;
 mod statistics;
-mod text;
+pub(crate) mod text;
 #[cfg(test)]
 mod threads;
 mod timestamp;

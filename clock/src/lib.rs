@@ -51,9 +51,13 @@
 //!
 //! | type | PostgreSQL | SQLite | content |
 //! |---|---|---|---|
-//! | `UnixTime`, `smear::TaiTime` | `bigint` | `INTEGER` | nanoseconds; `timestamptz` would round them to microseconds |
+//! | `UnixTime`, `smear::TaiTime` | `bigint` | `INTEGER` | nanoseconds |
+//! | `SqlTimestamp`, which wraps a `UnixTime` | `timestamptz` | `TEXT` | the database's own type for times; PostgreSQL keeps only microseconds |
 //! | `hybrid::Timestamp` | `bytea` | `BLOB` | `to_bytes`; as a `bigint`, the default resolution would turn negative in 2041 |
 //! | `hybrid::NodeTimestamp<u64>` | `bytea` | `BLOB` | `to_bytes` |
+//!
+//! `UnixTime` also reads `timestamptz`, `timestamp`, their arrays, and with rusqlite the text of SQLite's date and time functions. A time without
+//! an offset is UTC, `infinity` is `UnixTime::MAX`, and a time outside 1677 to 2262 is an error. For arrays and unprepared queries, use `sqlx-postgres`.
 #![cfg_attr(not(feature = "std"), no_std)]
 
 extern crate alloc;
@@ -88,6 +92,8 @@ pub mod vector;
 
 #[doc(inline)]
 pub use causality::Causality;
+#[cfg(any(feature = "sqlx-postgres", feature = "rusqlite"))]
+pub use columns::timestamp::SqlTimestamp;
 #[doc(no_inline)]
 #[cfg(feature = "durable")]
 pub use hybrid::Durable;

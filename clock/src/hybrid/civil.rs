@@ -6,15 +6,15 @@ const DAYS_TO_1970: u64 = 719_468;
 
 /// A date since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Date {
-    pub(super) year: u64,
-    pub(super) month: u64,
-    pub(super) day: u64,
+pub(crate) struct Date {
+    pub(crate) year: u64,
+    pub(crate) month: u64,
+    pub(crate) day: u64,
 }
 
 impl Date {
     /// The date this many days after 1970-01-01. Internally, years start in March, so that the leap day comes last.
-    pub(super) const fn from_days(days: u64) -> Self {
+    pub(crate) const fn from_days(days: u64) -> Self {
         let days = days + DAYS_TO_1970;
         let (era, day_of_era) = (days / DAYS_IN_ERA, days % DAYS_IN_ERA);
         let leap_days = day_of_era / 1_460 + day_of_era / (DAYS_IN_ERA - 1) - day_of_era / 36_524;
@@ -27,7 +27,7 @@ impl Date {
     }
 
     /// Days since 1970-01-01. `None` if there is no such date, or if it is earlier.
-    pub(super) fn days(self) -> Option<u64> {
+    pub(crate) fn days(self) -> Option<u64> {
         let Self { year, month, day } = self;
         if !(1..=12).contains(&month) || !(1970..1_000_000_000_000).contains(&year) || day == 0 {
             return None;

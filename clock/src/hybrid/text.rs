@@ -94,7 +94,7 @@ fn date_seconds(text: &str) -> Result<u64, ParseError> {
     days.checked_mul(SECONDS_PER_DAY).ok_or(ParseError::Range)
 }
 
-fn day_seconds(text: &str) -> Result<u64, ParseError> {
+pub(crate) fn day_seconds(text: &str) -> Result<u64, ParseError> {
     let parts = split(text, ':').ok_or(ParseError::Shape)?;
     if parts.iter().any(|part| part.len() != 2) {
         return Err(ParseError::Shape);
@@ -109,7 +109,7 @@ fn day_seconds(text: &str) -> Result<u64, ParseError> {
 }
 
 /// Parses a fraction of a second. Digits after the ninth must be zeros.
-fn nanos(fraction: &str) -> Result<u32, ParseError> {
+pub(crate) fn nanos(fraction: &str) -> Result<u32, ParseError> {
     if fraction.is_empty() || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(ParseError::Shape);
     }
@@ -120,14 +120,14 @@ fn nanos(fraction: &str) -> Result<u32, ParseError> {
     Ok(digits.fold(0, |nanos, digit| nanos * 10 + u32::from(digit - b'0')))
 }
 
-fn split(text: &str, separator: char) -> Option<[&str; 3]> {
+pub(crate) fn split(text: &str, separator: char) -> Option<[&str; 3]> {
     let mut parts = text.split(separator);
     let found = [parts.next()?, parts.next()?, parts.next()?];
     parts.next().is_none().then_some(found)
 }
 
 /// Parses a number that consists only of digits. `parse` alone would accept a sign.
-fn number(text: &str) -> Option<u64> {
+pub(crate) fn number(text: &str) -> Option<u64> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?
 }
 

@@ -1,7 +1,7 @@
 //! Values of each type, from its whole range and in no order.
 
 use synod_clock::smear::TaiTime;
-use synod_clock::{NodeTimestamp, Timestamp, UnixTime};
+use synod_clock::{NodeTimestamp, SqlTimestamp, Timestamp, UnixTime};
 use synod_idgen::random::{Random as _, SeededRandom};
 use synod_idgen::{Ksuid, SnowflakeId, Ulid, Uuid};
 
@@ -36,6 +36,7 @@ values! {
     Ksuid: |bits| Ksuid::from_parts(bits as u32, bits);
     SnowflakeId: |bits| SnowflakeId::from_u64(bits as u64 >> 1).unwrap();
     UnixTime: |bits| UnixTime::from_nanos(bits as i64);
+    SqlTimestamp: |bits| UnixTime::from_nanos(bits as i64 / 1000 * 1000).into();
     TaiTime: |bits| TaiTime::from_nanos(bits as i64);
     Timestamp: |bits| Timestamp::from_u64(bits as u64);
     // Many share their stamp, so that the node decides.
