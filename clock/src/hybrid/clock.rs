@@ -25,6 +25,9 @@ use crate::sync::{AtomicU64, Ordering};
 /// The longest wait that [`HybridClock::remaining`] returns. The wall clock may be set in the meantime.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
+/// For how many stamps a clock on the system's time coordinates with other new clocks.
+const YOUNG_STAMPS: u64 = 256;
+
 /// A hybrid logical clock. Threads share it by reference. It is lock-free.
 ///
 /// * **Stamp** events: [`now`](Self::now) for a local event or a message to send, [`recv`](Self::recv) for a received
@@ -196,7 +199,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
                 mark: AtomicU64::new(u64::MAX),
                 shift: AtomicU64::new(0),
                 watch,
-                young: AtomicU64::new(if source.is_system() { young::YOUNG_STAMPS } else { 0 }),
+                young: AtomicU64::new(if source.is_system() { YOUNG_STAMPS } else { 0 }),
             },
             counters: Counters::new(),
             demand: Demand { stamp: AtomicU64::new(0), stalled_at: AtomicU64::new(u64::MAX), wait: None },

@@ -10,9 +10,6 @@ use core::time::Duration;
 
 use super::{Derived, HybridClock, Ordering, Resolution, TimeSource};
 
-/// For how many stamps a clock on the system's time is young.
-pub(super) const YOUNG_STAMPS: u64 = 256;
-
 /// After a longer step back of the wall clock, new clocks follow it again.
 const LONGEST_LEAD: Duration = Duration::from_secs(10);
 
