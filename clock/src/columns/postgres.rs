@@ -75,7 +75,10 @@ mod driver {
     pub(super) fn from_text<DB: Database>(value: &DB::ValueRef<'_>) -> Option<Result<UnixTime, BoxDynError>> {
         let owned = (DB::NAME == Postgres::NAME).then(|| sqlx::ValueRef::to_owned(value))?;
         let value = (&owned as &dyn Any).downcast_ref::<PgValue>()?.as_ref();
-        (value.format() == PgValueFormat::Text).then(|| text::parse(value.as_str()?))
+        (value.format() == PgValueFormat::Text).then(|| {
+            let text = value.as_str()?;
+            text.parse().map(UnixTime::from_nanos).or_else(|_| text::parse(text))
+        })
     }
 
     impl PgHasArrayType for UnixTime {

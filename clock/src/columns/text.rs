@@ -10,12 +10,12 @@ const NANOS_PER_SECOND: i64 = 1_000_000_000;
 const SHIFT_YEARS: u64 = 400;
 const SHIFT_DAYS: i64 = 146_097;
 
-/// Reads nanoseconds, or a date with an optional time and offset. Without an offset, the time is UTC.
+/// Reads a date with an optional time and offset. Without an offset, the time is UTC.
 pub(super) fn parse(text: &str) -> Result<UnixTime, Box<dyn core::error::Error + Send + Sync>> {
     let nanos = match text {
         "infinity" => Some(i64::MAX),
         "-infinity" => Some(i64::MIN),
-        _ => text.parse().ok().or_else(|| date_and_time(text)),
+        _ => date_and_time(text),
     };
     let expected = r#"expected a time from 1677 to 2262, such as "2024-01-31 12:00:00+00""#;
     nanos.map(UnixTime::from_nanos).ok_or_else(|| format!("{expected}, but the column has {text:?}").into())

@@ -72,8 +72,6 @@ fn unix_times_are_read_from_text_as_sqlite_reads_it() {
     assert_eq!(read_time("CURRENT_TIMESTAMP").unwrap().as_nanos() % 1_000_000_000, 0);
     assert_eq!(read_time("'1970-01-01T00:00:00.123456789Z'").unwrap().as_nanos(), 123_456_789);
     assert_eq!(read_time("'2262-04-11 23:47:16.854775807'").unwrap(), UnixTime::MAX);
-    // A `TEXT` column turns the nanoseconds into digits.
-    assert_eq!(read_time("CAST(-5 AS TEXT)").unwrap(), UnixTime::from_nanos(-5));
 }
 
 #[test]
@@ -81,6 +79,8 @@ fn text_that_is_no_unix_time_is_an_error() {
     for text in [
         "",
         "now",
+        "1700000000",
+        "-5",
         "12:34:56",
         "2023-02-29",
         "24-02-29",
@@ -100,6 +100,7 @@ fn text_that_is_no_unix_time_is_an_error() {
         let error = read_time(&format!("'{text}'")).unwrap_err().to_string();
         assert!(error.contains("1677 to 2262"), "{text}: {error}");
     }
+    assert!(read_time("strftime('%s', 'now')").is_err());
     assert!(read_time("julianday()").is_err());
 }
 
