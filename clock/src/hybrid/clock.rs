@@ -256,13 +256,18 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
         // Computed from the reading in nanoseconds, because the writer may have read its clock later within the same
         // tick. Whole ticks are safe for the lead: a stamp that is within the lead in ticks is also within it in
         // nanoseconds.
-        let latest = Duration::from_nanos(wall_ns)
-            .checked_add(self.options.max_offset)
-            .and_then(|end| end.checked_add(self.options.max_lead))
-            .and_then(unix)
-            .ok_or(HybridError::NoInterval)?;
+        let end = |wall_ns| {
+            Duration::from_nanos(wall_ns)
+                .checked_add(self.options.max_offset)
+                .and_then(|end| end.checked_add(self.options.max_lead))
+                .and_then(unix)
+                .ok_or(HybridError::NoInterval)
+        };
+        let latest = end(wall_ns)?;
         let stamp = self.advance(Self::packed(wall_ns)?, 0)?;
         let earliest = unix(stamp.wall()).ok_or(HybridError::NoInterval)?;
+        // After a long pause, the stamp of a young clock comes from a later reading.
+        let latest = if earliest > latest { end(self.source.wall_ns())? } else { latest };
         Ok((stamp, Interval::new(earliest, latest)))
     }
 
@@ -394,8 +399,8 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
     /// The slow path: checks every limit, and tries again if another thread was faster.
     #[cold]
     #[inline(never)]
-    fn advance_with_care(&self, wall: u64, floor: u64) -> Result<Timestamp<L>, HybridError> {
-        let least = self.least_stamp(wall);
+    fn advance_with_care(&self, mut wall: u64, floor: u64) -> Result<Timestamp<L>, HybridError> {
+        let least = self.least_stamp(&mut wall)?;
         let mut last = self.state.last.load(Ordering::Relaxed);
         loop {
             let next = least.max(last.max(floor).saturating_add(1));

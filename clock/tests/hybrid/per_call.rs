@@ -78,7 +78,45 @@ fn other_clocks_never_push_a_new_one_beyond_its_limits() {
     assert_eq!(plain(), stamp(1000, 2), "a small step back repeats nothing");
     let short = Options { max_lead: Duration::from_secs(1), ..Options::default() };
     assert_eq!(first(short, Timestamp::MAX), stamp(995, 0));
-    assert_eq!(first(Options::default(), stamp(997, 0)), stamp(995, 0));
+    assert_eq!(first(short, Timestamp::MAX), stamp(995, 1), "those that can't lead so far don't tie");
+    assert_eq!(first(Options::default(), stamp(997, 0)), stamp(995, 2));
     wall.0.store(500, Ordering::Relaxed);
     assert_eq!([plain(), plain()], [stamp(500, 0), stamp(500, 1)], "a large one is followed");
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+struct OtherSeconds;
+
+impl Resolution for OtherSeconds {
+    const TICKS_PER_SECOND: u64 = 1;
+    const LOGICAL_BITS: u32 = 8;
+}
+
+/// A system clock at 1000 s. If this holds another time, that is the next reading, as for a thread that is paused after it.
+struct Paused(AtomicU64);
+
+impl TimeSource for Paused {
+    fn wall(&self) -> Duration {
+        Duration::from_secs(self.0.swap(1000, Ordering::Relaxed))
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO
+    }
+    fn is_system(&self) -> bool {
+        true
+    }
+}
+
+#[test]
+fn an_old_reading_is_no_step_back() {
+    let wall = Paused(AtomicU64::new(1000));
+    let clock = |reading| {
+        let clock = HybridClock::<_, OtherSeconds>::with_options(&wall, Options::default());
+        wall.0.store(reading, Ordering::Relaxed);
+        clock
+    };
+    let stamps = [1000, 900, 1000].map(|reading| clock(reading).now().unwrap());
+    assert_eq!(stamps, [0, 1, 2].map(|logical| Timestamp::from_parts(1000, logical).unwrap()));
+    let (_, interval) = clock(900).now_interval().unwrap();
+    assert_eq!(interval.width(), Duration::from_millis(10_500));
 }

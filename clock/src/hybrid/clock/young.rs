@@ -8,32 +8,66 @@
 use core::sync::atomic::AtomicU64;
 use core::time::Duration;
 
-use super::{Derived, HybridClock, Ordering, Resolution, TimeSource};
+use super::{Derived, HybridClock, HybridError, Ordering, Resolution, TimeSource};
 
 /// After a longer step back of the wall clock, new clocks follow it again.
 const LONGEST_LEAD: Duration = Duration::from_secs(10);
 
-/// Pairs of a resolution, or zero if the pair is free, and the last reading that was drawn in it.
-static DRAWN: [(AtomicU64, AtomicU64); 16] = [const { (AtomicU64::new(0), AtomicU64::new(0)) }; 16];
+/// The counters of one resolution. Each holds the last reading that was drawn from it.
+struct Drawn {
+    /// Zero if the counters are free.
+    resolution: AtomicU64,
+    /// It stays ahead of the wall clock after a step back of up to [`LONGEST_LEAD`].
+    ahead: AtomicU64,
+    /// For clocks whose limits don't reach `ahead`.
+    behind: AtomicU64,
+}
+
+static DRAWN: [Drawn; 16] =
+    [const { Drawn { resolution: AtomicU64::new(0), ahead: AtomicU64::new(0), behind: AtomicU64::new(0) } };
+        16];
 
 impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
-    /// The least stamp for this reading. It is within the clock's own limits, so other clocks never make a call fail.
-    pub(super) fn least_stamp(&self, wall: u64) -> u64 {
+    /// The least stamp for this reading, which is replaced if it was old. The stamp is within the clock's own limits, so other clocks never
+    /// make a call fail.
+    pub(super) fn least_stamp(&self, wall: &mut u64) -> Result<u64, HybridError> {
         let young =
             self.state.young.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
-        let allowed = |stamp: &u64| stamp - wall <= self.limits.lead && *stamp < self.bound().as_u64();
-        young.ok().and_then(|_| draw::<L>(wall)).filter(allowed).unwrap_or(wall)
+        let Some(drawn) = young.ok().and_then(|_| counters::<L>()) else { return Ok(*wall) };
+        let longest = L::packed(LONGEST_LEAD) | L::LOGICAL_MASK;
+        for (counter, most) in [(&drawn.ahead, longest), (&drawn.behind, longest.min(self.limits.lead))] {
+            let stamp = self.draw(counter, most, wall)?;
+            if stamp - *wall <= self.limits.lead && stamp < self.bound().as_u64() {
+                return Ok(stamp);
+            }
+        }
+        Ok(*wall)
+    }
+
+    /// The reading, or one more than the last one that was drawn unless that is more than `most` ahead.
+    ///
+    /// A thread that was paused after its reading sees the same as after a step back. So only a reading that follows the load of the counter
+    /// counts, and the counter is released and acquired.
+    fn draw(&self, counter: &AtomicU64, most: u64, wall: &mut u64) -> Result<u64, HybridError> {
+        let mut last = counter.load(Ordering::Acquire);
+        loop {
+            if last.saturating_sub(*wall) >= most.min(self.limits.lead) {
+                *wall = self.read()?.max(*wall);
+            }
+            let next = if last < *wall || last - *wall > most { *wall } else { last.saturating_add(1) };
+            match counter.compare_exchange_weak(last, next, Ordering::Release, Ordering::Acquire) {
+                Ok(_) => return Ok(next),
+                Err(other) => last = other,
+            }
+        }
     }
 }
 
-/// The reading, or one more than the last one that was drawn. `None` if the process already uses 16 other resolutions.
-fn draw<L: Resolution>(wall: u64) -> Option<u64> {
+/// `None` if the process already uses 16 other resolutions.
+fn counters<L: Resolution>() -> Option<&'static Drawn> {
     let resolution = L::TICKS_PER_SECOND << 8 | u64::from(L::LOGICAL_BITS);
-    let (_, drawn) = DRAWN.iter().find(|(owner, _)| {
-        let claimed = owner.compare_exchange(0, resolution, Ordering::Relaxed, Ordering::Relaxed);
+    DRAWN.iter().find(|drawn| {
+        let claimed = drawn.resolution.compare_exchange(0, resolution, Ordering::Relaxed, Ordering::Relaxed);
         claimed.err().is_none_or(|owner| owner == resolution)
-    })?;
-    let most = L::packed(LONGEST_LEAD) | L::LOGICAL_MASK;
-    let after = |last: u64| if last < wall || last - wall > most { wall } else { last.saturating_add(1) };
-    drawn.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(after(last))).ok().map(after)
+    })
 }
