@@ -180,14 +180,15 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
 
     /// All ids so far are below this position, including reserved ones, on every node. Store a
     /// [`ceiling`](Self::ceiling) above it before ids reach that, and [`resume`](Builder::resume) from there after a
-    /// restart.
+    /// restart. It includes the ids of the generators that share this one's position, even before its own first id.
     pub fn high_water(&self) -> Position<L> {
-        self.slots().map(Slot::mark).max().unwrap_or(Position::ZERO)
+        self.marks().map(|(_, mark)| mark).max().unwrap_or(Position::ZERO)
     }
 
     /// The same for each node, starting with the generator's own. The others are its spare nodes.
     pub fn marks(&self) -> impl Iterator<Item = (NodeId<L>, Position<L>)> + '_ {
-        self.slots().map(|slot| (slot.node, slot.mark()))
+        let is_apart = self.shared.first.is_apart();
+        self.slots().map(move |slot| (slot.node, if is_apart { slot.mark() } else { slot.shared_mark() }))
     }
 
     /// The node of the current ids. With [`Backward::Spill`], this may be a spare node.
@@ -216,7 +217,7 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
     /// parent's ids. Spare nodes stay with the parent. If there was a [ceiling](Self::ceiling), it applied to the old
     /// node, so there are no ids until you [raise](Self::raise_ceiling) one for the new node.
     pub fn adopt(&mut self, node: NodeId<L>, from: Position<L>, ownership: H) {
-        let from = self.high_water().max(from);
+        let from = self.slots().map(Slot::mark).fold(from, Position::max);
         if self.ceiling() < Position::END {
             self.shared.ceiling = AtomicU64::new(from.as_u64());
         }

@@ -33,12 +33,26 @@ impl<L: Layout, W: TimeSource, H: Ownership> Limited for Generator<L, W, H> {
     }
 
     fn free(&self) -> (Position<L>, Position<L>) {
-        (self.high_water(), self.ceiling())
+        // The ceiling follows other generators of the node only as far as this one could, or the next start would reject it.
+        let followed = self.slots().zip(self.marks()).map(|(slot, (_, mark))| {
+            let own = slot.own_mark();
+            if mark > own && leads_by_more(mark, self.max_lead(), self.time()) { own } else { mark }
+        });
+        (followed.max().unwrap_or(Position::ZERO), self.ceiling())
     }
 
     fn restore(&mut self, stored: Position<L>) {
+        let most = self.max_lead().max(Backward::default().max_lead());
         for slot in core::iter::once(&mut self.shared.first).chain(&mut self.shared.spares) {
-            *slot = Slot::new(slot.node, slot.mark().max(stored), slot.registered);
+            let from = slot.own_mark().max(stored);
+            let now = slot.registered.map(|_| self.wall.wall());
+            *slot = match now.filter(|now| leads_by_more(slot.shared_mark(), most, *now)) {
+                // The store decides where a run starts, so it leaves a shared position that is far in the future. Others may have used this tick.
+                Some(now) => {
+                    Slot::new(slot.node, from.max(Position::at(now).plus(1 << L::SEQUENCE_BITS)), None)
+                }
+                None => Slot::new(slot.node, from, slot.registered),
+            };
         }
         self.shared.ceiling = AtomicU64::new(stored.as_u64());
     }
@@ -54,6 +68,11 @@ impl<L: Layout, W: TimeSource, H: Ownership> Limited for Generator<L, W, H> {
     fn former_name(&self) -> Option<String> {
         Some(format!("idgen-node-{}", self.owner()))
     }
+}
+
+/// Whether the last position below the mark is more than `most` ahead of the clock.
+fn leads_by_more<L: Layout>(mark: Position<L>, most: Duration, now: Duration) -> bool {
+    Position::<L>::known(mark.as_u64().saturating_sub(1)).time().saturating_sub(now) > most
 }
 
 impl Backward {

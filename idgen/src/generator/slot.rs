@@ -38,6 +38,7 @@ const REGISTERED: u64 = 2;
 /// The positions of a node.
 #[derive(Debug)]
 pub(super) struct Slot<L: Layout> {
+    /// If the registered cursor is in use, this one's `next` is the end of the last tick in which this generator took a position.
     own: Cursor,
     /// The cursor that other generators of this node use too, if this one may.
     pub(super) registered: Option<&'static Cursor>,
@@ -139,6 +140,31 @@ impl<L: Layout> Slot<L> {
         Position::known(next.max(self.floor))
     }
 
+    /// Like [`mark`](Self::mark), but includes the positions of the node's other generators even before the first call.
+    pub(super) fn shared_mark(&self) -> Position<L> {
+        let next = self.registered.map_or(0, |cursor| cursor.next.load(Ordering::Relaxed));
+        self.mark().max(Position::known(next))
+    }
+
+    /// The positions that this generator took itself are below it, however far others have moved the cursor.
+    #[cfg(feature = "durable")]
+    pub(super) fn own_mark(&self) -> Position<L> {
+        self.mark().min(Position::known(self.own.next.load(Ordering::Relaxed).max(self.floor)))
+    }
+
+    /// Whether the first call has decided against the registered cursor.
+    pub(super) fn is_apart(&self) -> bool {
+        self.choice.load(Ordering::Relaxed) == OWN
+    }
+
+    /// Records that this generator took the position. It writes at most once in a tick.
+    #[inline]
+    fn note(&self, position: u64) {
+        if self.registered.is_some() && self.own.next.load(Ordering::Relaxed) <= position {
+            self.own.next.fetch_max((position | L::SEQUENCE_MASK).saturating_add(1), Ordering::Relaxed);
+        }
+    }
+
     /// The cursor for a call. The first call decides for all: if its time isn't `from_clock`, the generator belongs to a
     /// state machine or a simulation, whose ids must not depend on the rest of the process.
     pub(super) fn choose(&self, from_clock: bool) -> &Cursor {
@@ -172,6 +198,7 @@ impl<L: Layout> Slot<L> {
         (is_plain
             && cursor.next.compare_exchange(next, next + 1, Ordering::Relaxed, Ordering::Relaxed).is_ok())
         .then_some(next)
+        .inspect(|position| self.note(*position))
     }
 
     /// Takes `count` consecutive positions and returns the first. `count` is at least one, and `reading` is before the
@@ -193,8 +220,10 @@ impl<L: Layout> Slot<L> {
             // No ceiling is above `u64::MAX`, so saturating is enough.
             let last = first.saturating_add(count - 1);
             let ceiling = ceiling.load(Ordering::Acquire);
-            if last >= ceiling {
-                return Err(if ceiling == L::END { Refusal::End } else { Refusal::Ceiling });
+            let at_ceiling = if ceiling == L::END { Refusal::End } else { Refusal::Ceiling };
+            // Only another generator moves the cursor past the ceiling. A keeper may not follow it, so the policy comes first then.
+            if last >= ceiling && next <= ceiling {
+                return Err(at_ceiling);
             }
             let ahead = (last >> L::SEQUENCE_BITS).saturating_sub(reading);
             let stored = cursor.seen.load(Ordering::Acquire);
@@ -205,11 +234,17 @@ impl<L: Layout> Slot<L> {
                 }
                 limits.check(reading, seen, ahead)?;
             }
+            if last >= ceiling {
+                return Err(at_ceiling);
+            }
             if stored < seen.max(reading) {
                 cursor.seen.fetch_max(seen.max(reading), Ordering::Release);
             }
             match cursor.next.compare_exchange_weak(next, last + 1, Ordering::Release, Ordering::Acquire) {
-                Ok(_) => return Ok(first),
+                Ok(_) => {
+                    self.note(last);
+                    return Ok(first);
+                }
                 Err(seen) => next = seen,
             }
         }

@@ -68,7 +68,7 @@ impl Default for TimeOptions {
 pub struct TimeGenerator<W> {
     /// Invariant: it only grows.
     own: AtomicU64,
-    /// Takes the place of `own` if other generators may have the same node and clock.
+    /// Takes the place of `own` if other generators may have the same node, run and clock.
     registered: Option<&'static Cursor>,
     /// Which 16 clock sequences belong to this run, from 0 to 1023.
     run: u16,
@@ -88,8 +88,9 @@ impl<W: TimeSource> TimeGenerator<W> {
     }
 
     /// Uses your node and a random clock sequence. On the system's clock, the generators of a node in one process never
-    /// repeat each other's ids. Other processes need other nodes, since there are only 1024 groups of clock sequences to
-    /// choose from. For one process after another, `restore` guarantees different ones.
+    /// repeat each other's ids if they all come from this function, and a new one gets the group of clock sequences that is
+    /// least used up. Other processes need other nodes, since there are only 1024 groups to choose from. For one process
+    /// after another, `restore` guarantees different ones.
     ///
     /// # Errors
     /// [`RandomError`].
@@ -108,12 +109,23 @@ impl<W: TimeSource> TimeGenerator<W> {
         Self { own, registered: None, run, node, max_lead, process, wall }
     }
 
-    /// Continues after the ids that other generators of this node have made from the system's clock.
+    /// Continues after the ids that other generators of this node and run have made from the system's clock. If they have used up a clock
+    /// sequence, it moves on to a run that has all of them left, or else to the one that has the most.
     fn registered(self) -> Self {
+        if !self.wall.is_system() {
+            return self;
+        }
         let [a, b, c, d, e, f] = self.node.to_bytes();
-        let folded = u16::from_be_bytes([a ^ c ^ e, b ^ d ^ f]);
-        let registered = self.wall.is_system().then(|| registry::cursor::<Node>(folded.into())).flatten();
-        Self { registered, ..self }
+        // The odd factor keeps the cursors of similar nodes apart.
+        let first = u16::from_be_bytes([a ^ c ^ e, b ^ d ^ f]).wrapping_mul(0x9e37);
+        let runs = (0..RUNS).map(|step| (self.run + step) % RUNS);
+        let cursors =
+            runs.map_while(|run| Some((run, registry::cursor::<Node>(first.wrapping_add(run).into())?)));
+        let last = |(_, cursor): &(u16, &Cursor)| cursor.next.load(Ordering::Relaxed);
+        match cursors.clone().find(|run| last(run) <= LAST_TICK).or_else(|| cursors.min_by_key(last)) {
+            Some((run, cursor)) => Self { run, registered: Some(cursor), ..self },
+            None => self,
+        }
     }
 
     /// The next id of version 1.

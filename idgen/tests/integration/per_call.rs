@@ -11,11 +11,11 @@ use synod_idgen::layout::{Position, Sonyflake, Twitter};
 use synod_idgen::node::Always;
 use synod_idgen::random::SystemRandom;
 use synod_idgen::ulid::UlidGenerator;
-use synod_idgen::uuid::{Node, TimeGenerator, TimeOptions, V7Generator};
+use synod_idgen::uuid::{Node, TimeGenerator, TimeOptions, UuidError, V7Generator};
 use synod_idgen::wall::{Coarse, System, TimeSource};
 use synod_idgen::{Durable, Generator, NodeId, Snowflake};
 use synod_transport::store::MemStateStore;
-use synod_transport::time::SystemTime;
+use synod_transport::time::{Instant, SystemTime};
 
 use crate::fakes::{START, frozen, node};
 use crate::shared::in_threads;
@@ -161,6 +161,99 @@ fn a_refused_ceiling_from_the_future_does_not_affect_the_next_start() {
     let resumed = Generator::builder(node(170)).resume(future).build(System).unwrap();
     assert!(matches!(resumed.next(), Err(GeneratorError::Backward { .. })));
     assert!(generator().next().unwrap().position() < future);
+}
+
+#[test]
+fn another_generator_in_the_future_does_not_raise_a_stored_ceiling() {
+    let (options, generator) = (KeeperOptions::default(), || Snowflake::new(180).unwrap());
+    let mut keeper = Keeper::start(generator(), MemStateStore::new(), options.clone()).unwrap();
+    let own = keeper.shared().next().unwrap();
+    let plain = generator();
+    let last = plain.next().unwrap();
+    plain.try_next_at(System.wall() + HOUR).unwrap();
+    let soon = Position::at(System.wall() + HOUR / 2);
+    assert!(keeper.extend().unwrap() < soon);
+    assert!(matches!(keeper.shared().try_next(), Err(GeneratorError::Backward { .. })));
+    let store = keeper.close().unwrap();
+    let stored = Keeper::inspect(&generator(), &store, &options).unwrap().unwrap();
+    assert!(own.position() < stored && stored < soon);
+    let id = Keeper::start(generator(), store, options).unwrap().shared().next().unwrap();
+    assert!(last < id && id.position() < soon);
+}
+
+#[test]
+fn an_overruled_ceiling_stays_overruled_in_the_same_process() {
+    let (options, generator) = (KeeperOptions::default(), || Snowflake::new(181).unwrap());
+    let keeper = Keeper::start(generator(), MemStateStore::new(), options.clone()).unwrap();
+    let future = System.wall() + HOUR;
+    keeper.shared().next().unwrap();
+    keeper.shared().raise_ceiling(Position::at(future + HOUR));
+    keeper.shared().try_next_at(future).unwrap();
+    let refused = Keeper::start(generator(), keeper.close().unwrap(), options.clone());
+    assert!(matches!(refused, Err(KeeperError::Future { .. })));
+    let mut store = MemStateStore::new();
+    Keeper::overrule(&generator(), &mut store, &options, Position::at(System.wall())).unwrap();
+    let mut keeper = Keeper::start(generator(), store, options).unwrap();
+    assert!(keeper.shared().next().unwrap().time() < future - HOUR / 2);
+    assert!(keeper.extend().unwrap().time() < future - HOUR / 2);
+}
+
+#[test]
+fn a_new_generator_knows_the_high_water_of_its_node() {
+    let generator = || Snowflake::new(190).unwrap();
+    let above = generator().next().unwrap().position().plus(1);
+    assert_eq!(generator().high_water(), above);
+    assert_eq!(Vec::from_iter(generator().marks()), [(node(190), above)]);
+    let options = Options { backward: Backward::Spill, ..Options::default() };
+    let builder = Generator::builder(node(191)).options(options).spare(node(190), Position::ZERO);
+    let replica = builder.build(System).unwrap();
+    assert_eq!(replica.high_water(), above);
+    let own = replica.try_next_at(START).unwrap();
+    assert_eq!(replica.high_water(), own.position().plus(1), "a replica depends only on its own calls");
+}
+
+/// A system clock that stands still.
+struct Stopped;
+
+impl TimeSource for Stopped {
+    fn wall(&self) -> Duration {
+        START
+    }
+    fn monotonic(&self) -> Instant {
+        Instant::ZERO
+    }
+    fn is_system(&self) -> bool {
+        true
+    }
+}
+
+/// Each of three generators uses up 16 clock sequences.
+#[track_caller]
+fn assert_fresh_sequences(mut generator: impl FnMut(TimeOptions) -> TimeGenerator<Stopped>) {
+    let mut ids = BTreeSet::new();
+    for _ in 0..3 {
+        let generator = generator(TimeOptions { max_lead: Duration::ZERO });
+        assert!((0..16).all(|_| ids.insert(generator.try_next_v1().unwrap())));
+        assert!(matches!(generator.try_next_v1(), Err(UuidError::NoClockSequence { .. })));
+    }
+}
+
+#[test]
+fn a_new_uuid_generator_has_fresh_clock_sequences() {
+    // The halves of these nodes have the same exclusive or.
+    for node in [[2, 7, 1, 8, 2, 8], [1, 8, 2, 7, 2, 8]].map(Node::from_bytes) {
+        assert_fresh_sequences(|options| {
+            TimeGenerator::with_node(Stopped, node, &Fixed(0), options).unwrap()
+        });
+    }
+}
+
+#[test]
+fn a_restored_uuid_generator_has_fresh_clock_sequences() {
+    let mut store = MemStateStore::new();
+    assert_fresh_sequences(|options| {
+        TimeGenerator::restore(Stopped, None, &SystemRandom, options, &mut store, "uuid").unwrap()
+    });
 }
 
 #[test]

@@ -75,7 +75,7 @@ impl<W: TimeSource> TimeGenerator<W> {
             (None, None) => (Node::random(random)?, random_run(random)?),
         };
         store.set(name, &encode(node, run))?;
-        Ok(Self::with_run(wall, node, run, options).registered())
+        Ok(Self::with_run(wall, node, run, options))
     }
 }
 
