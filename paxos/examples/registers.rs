@@ -4,9 +4,7 @@
 //! cargo run -p synod-paxos --example registers
 //! ```
 
-use std::collections::hash_map::RandomState;
 use std::error::Error;
-use std::hash::{BuildHasher as _, Hasher as _};
 use std::time::Instant;
 
 use synod_node::{Control, Handle, Options};
@@ -40,9 +38,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let network = MemNetwork::new(ids, 1024);
     let mut nodes = Vec::new();
     for id in ids {
-        let seed = RandomState::new().build_hasher().finish();
         let store = MemLogStore::new();
-        let registers = Registers::new(id, Static::new(Members::new(ids)?), seed, &store.summary());
+        let registers = Registers::new(id, Static::new(Members::new(ids)?), id.get(), &store.summary());
         let host = Host::with_cells(registers.ok_or("the id is too large")?, store, LogIndex::ZERO);
         let endpoint = network.endpoint(id).ok_or("no such node")?;
         let (handle, driver) = synod_node::start(host, endpoint, (), Options::default());

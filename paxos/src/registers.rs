@@ -10,7 +10,7 @@
 //! 2. It applies the [`Change`] to this value, and asks all acceptors to accept the result.
 //! 3. An acceptor that accepts also promises the node's next ballot. So the next change by the same node needs only one round trip.
 //!
-//! Reads don't write anything as long as a quorum has the same value. The members can change while registers are in use: see
+//! Reads change no register as long as a quorum has the same value. The members can change while registers are in use: see
 //! [`Command::Reconfigure`].
 //!
 //! [`Registers`] is a [`Machine`]: run it with `synod-node`, and a store that has [cells](synod_transport::store::CellStore), such as
@@ -34,10 +34,10 @@ use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
 use synod_transport::ids::{Ballot, NodeId, Tag, Term, WriteId};
-use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Refusal};
+use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Outgoing, Refusal};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, QuorumSystem as _, Static};
 use synod_transport::rng::Rng;
-use synod_transport::store::{Cell, LogSummary, Write};
+use synod_transport::store::{Cell, HardState, LogSummary, Write};
 use synod_transport::time::Instant;
 
 pub use change::{Change, Command, News, Value};
@@ -91,19 +91,24 @@ pub struct Registers<H = Static> {
     next_tick: Instant,
     /// How many rounds this node has started. Together with the seed, this distinguishes the answers to a read from those to earlier reads.
     started: u64,
+    /// Depends on `starts` as it was stored.
     seed: u64,
+    /// How many starts of this node have sent a read.
+    starts: u64,
+    /// The write that counts this start, once a read has needed it.
+    start_write: Option<WriteId>,
 }
 
 impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
     /// Creates a node. `members` are those that the cluster was founded with: [`Static`] ones, or a `History` of `synod-membership` if they can
-    /// change. A node that is added later starts with `History::joining`. `seed` must be a new random number after each restart, because answers to
-    /// earlier questions may still arrive. `stored` is what the node's store contains.
+    /// change. A node that is added later starts with `History::joining`. `seed` determines how long rivals wait for each other, so give each node
+    /// its own. Any seed is safe, also the same one after a restart. `stored` is what the node's store contains.
     ///
     /// Returns `None` if the node isn't one of `members`, or if an id is above 65535.
     pub fn new(id: NodeId, members: H, seed: u64, stored: &LogSummary) -> Option<Self> {
         members.members().slot(id)?;
         let is_founder = !members.quorum().voters().is_empty();
-        let [floor, stored_version] = numbers(&stored.hard_state.unwrap_or_default());
+        let [floor, stored_version, starts] = numbers(&stored.hard_state.unwrap_or_default());
         Some(Self {
             id,
             view: View::new(is_founder.into(), id, members, None)?,
@@ -121,8 +126,18 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
             floor: Term::new(floor).into(),
             next_tick: Instant::MAX,
             started: 0,
-            seed: Rng::new(seed).next_u64(),
+            seed: Rng::new(seed).fork(starts).next_u64(),
+            starts,
+            start_write: None,
         })
+    }
+
+    /// Declares that no earlier start of this node had the same seed, for example because it is random. Call it before the first step.
+    ///
+    /// Without this, the first read after a start waits until the node has stored a counter, so that no late answer to an earlier start
+    /// completes it. A node that starts with a full disk then can't read for its own callers.
+    pub fn trust_seed(&mut self) {
+        self.start_write = Some(WriteId::ZERO);
     }
 
     /// Tells the node whether its store is waiting for space. As long as it is, the node takes part in reads only, so no writes pile up.
@@ -271,11 +286,35 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
 
     fn write(&mut self, cell: Cell, out: &mut EffectsOf<H>) -> WriteId {
         self.last_write = self.last_write.next();
-        let state = hard_state([Term::from(self.floor).get(), self.view.version]);
-        let hard_state = (cell.is_empty() || cell.key == VIEW).then_some(state);
+        let hard_state = (cell.is_empty() || cell.key == VIEW).then(|| self.hard_state());
         out.write = Some(Write { hard_state, ..Write::new(self.last_write) });
         out.cells.push(cell);
         self.last_write
+    }
+
+    fn hard_state(&self) -> HardState {
+        hard_state([Term::from(self.floor).get(), self.view.version, self.starts])
+    }
+
+    /// Holds back the reads of this step until this start is counted on disk. So the next start numbers its reads differently, even with the
+    /// same seed (`spec/Questions.tla`).
+    fn hold_reads(&mut self, out: &mut EffectsOf<H>) {
+        let is_read = |it: &Outgoing<Message>| it.message.kind == Kind::Look && it.message.key != PING;
+        if self.start_write.is_some_and(|write| write <= self.durable) || !out.send.iter().any(is_read) {
+            return;
+        }
+        if self.start_write.is_none() {
+            self.starts = self.starts.wrapping_add(1);
+            let state = self.hard_state();
+            let write = out.write.get_or_insert_with(|| {
+                self.last_write = self.last_write.next();
+                Write::new(self.last_write)
+            });
+            (write.hard_state, self.start_write) = (Some(state), Some(write.id));
+        }
+        let (reads, others): (Vec<_>, _) = out.send.drain(..).partition(is_read);
+        out.send = others;
+        reads.into_iter().for_each(|read| out.send_after(self.last_write, read.to, read.message));
     }
 
     /// Frees the space of a register that no node has a value for. The promise stays: otherwise, a message that is still on its way could bring back an
@@ -418,6 +457,7 @@ impl<H: ConfigurationHistory + Clone + Eq> Machine for Registers<H> {
         if now >= self.next_tick {
             self.on_tick(now, out);
         }
+        self.hold_reads(out);
         if self.last_write > self.durable {
             self.pace.on_write(now, self.last_write);
         }

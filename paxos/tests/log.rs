@@ -27,7 +27,7 @@ use synod_membership::configuration::{Configuration, History, Member, StoreId};
 use synod_paxos::log::{Body, Kind, Message, MultiPaxos};
 use synod_transport::ids::{Ballot, LogIndex, NodeId, Position, Tag, Term, WriteId};
 use synod_transport::log::{Runs, Span};
-use synod_transport::machine::{Effects, Input, Machine, Message as _};
+use synod_transport::machine::{Effects, Event, Input, Machine, Message as _};
 use synod_transport::quorum::{Members, Static};
 use synod_transport::replication::{Command, Config, ConfigError, RestoreError};
 use synod_transport::store::{HardState, LogSummary, Receipt, SnapshotMeta, StoredRun};
@@ -118,6 +118,126 @@ pub(crate) fn old_receipts_do_not_count_after_a_snapshot() {
         0
     );
     assert_eq!(step(Input::Persisted(Receipt::attest(WriteId::new(3)))), 3);
+}
+
+/// Node 1 of three, whose writes are durable at once.
+struct Node {
+    paxos: MultiPaxos,
+    stored: LogSummary,
+    now: Instant,
+    /// How many reads it has confirmed.
+    confirmed: usize,
+}
+
+impl Node {
+    fn start(stored: LogSummary) -> Self {
+        let members = Static::new(Members::new([1, 2, 3].map(NodeId::new)).unwrap());
+        let config = Config { keep_entries: 0, pre_vote: false, ..Config::new(NodeId::new(1)) };
+        let paxos = MultiPaxos::new(config, members, &stored).unwrap();
+        Self { paxos, stored, now: Instant::ZERO, confirmed: 0 }
+    }
+
+    /// Returns the messages for node 3.
+    fn step(&mut self, input: Input<'_, Message, Command>) -> Vec<Message> {
+        let (mut effects, mut sent) = (Effects::default(), Vec::new());
+        self.paxos.step(self.now, input, &mut effects).unwrap();
+        self.confirmed += effects.events.iter().filter(|it| matches!(it, Event::ReadReady { .. })).count();
+        if let Some(write) = effects.write {
+            self.stored.hard_state = write.hard_state.or(self.stored.hard_state);
+            sent = self.step(Input::Persisted(Receipt::attest(write.id)));
+        }
+        let all = Receipt::attest(WriteId::new(u64::MAX));
+        for it in effects.send.into_iter().chain(effects.sealed.into_iter().flat_map(|it| it.open(&all))) {
+            match it.to.get() {
+                1 => sent.extend(self.step(Input::message(it.to, it.message))),
+                3 => sent.push(it.message),
+                _ => {}
+            }
+        }
+        sent
+    }
+
+    fn hear(&mut self, from: u64, kind: Kind, number: u64, at: Position) -> Vec<Message> {
+        let (ballot, decided, body) = (self.paxos.promised(), LogIndex::ZERO, Body::Number(number));
+        self.step(Input::message(NodeId::new(from), Message { kind, ballot, at, decided, body }))
+    }
+
+    fn campaign() -> Self {
+        let mut node = Self::start(LogSummary::default());
+        node.step(Input::Command { tag: Tag::ZERO, command: Command::Campaign });
+        node
+    }
+}
+
+/// Each start has the same seed, the same clock and the same inputs.
+#[test]
+fn an_answer_from_before_a_restart_confirms_no_read() {
+    let (mut stored, mut old) = (LogSummary::default(), Vec::new());
+    for _ in 0..4 {
+        let mut node = Node::start(stored);
+        let number = node.step(Input::Read { tag: Tag::ZERO })[0].number();
+        for old in &old {
+            node.hear(3, Kind::Alive, *old, Position::ZERO);
+        }
+        assert_eq!(node.confirmed, 0);
+        node.hear(3, Kind::Alive, number, Position::ZERO);
+        assert_eq!(node.confirmed, 1);
+        old.push(number);
+        stored = node.stored;
+    }
+}
+
+/// A coarse clock shows the same time for the candidate's last heartbeat and for the leader's first read.
+#[test]
+fn an_answer_to_a_candidates_heartbeat_confirms_no_read() {
+    let mut node = Node::campaign();
+    let (ballot, end) = (node.paxos.promised(), Position::new(1, 1));
+    node.hear(3, Kind::Promise, 0, end);
+    node.now = Instant::from_millis(100);
+    let early = node.step(Input::Wake).into_iter().find(|it| it.kind == Kind::Heartbeat).unwrap().number();
+    let body = Body::Entries(Span { after: Position::ZERO, runs: Runs::one(end.term, 1) });
+    let entry = Message { kind: Kind::Accept, ballot, at: Position::ZERO, decided: LogIndex::ZERO, body };
+    node.step(Input::message(NodeId::new(3), entry));
+    node.hear(3, Kind::Accepted, 2, Position::ZERO);
+    let round = node.step(Input::Read { tag: Tag::ZERO })[0].number();
+    node.hear(3, Kind::Alive, early, end);
+    assert_eq!(node.confirmed, 0);
+    node.hear(3, Kind::Alive, round, end);
+    assert_eq!(node.confirmed, 1);
+}
+
+#[test]
+fn old_and_repeated_answers_send_no_part_of_a_snapshot() {
+    let mut node = Node::campaign();
+    node.hear(2, Kind::Promise, 0, Position::ZERO);
+    node.hear(2, Kind::Accepted, 1, Position::ZERO);
+    let at = Position { term: node.paxos.promised().into(), index: LogIndex::new(1) };
+    node.step(Input::Snapshot { snapshot: SnapshotMeta { at, len: 10, ..Default::default() }, stored: 10 });
+    let offsets = |sent: Vec<Message>| sent.iter().filter_map(|it| Some(it.chunk()?.offset)).collect();
+    let first = (1..5).map(|heartbeat| -> Vec<u64> {
+        node.now = Instant::from_millis(100 * heartbeat);
+        offsets(node.step(Input::Wake))
+    });
+    assert_eq!(first.flatten().next(), Some(0));
+    assert_eq!(offsets(node.hear(3, Kind::Stored, 4, at)), [4]);
+    assert_eq!(offsets(node.hear(3, Kind::Stored, 8, at)), [8]);
+    for (kind, number, at) in [
+        (Kind::Stored, 4, at),
+        (Kind::Stored, 8, at),
+        (Kind::Stored, 9, Position::ZERO),
+        (Kind::Accepted, 0, Position::ZERO),
+        (Kind::Promise, 0, Position::ZERO),
+    ] {
+        assert_eq!(node.hear(3, kind, number, at), [], "{kind:?} {number}");
+    }
+}
+
+#[test]
+fn a_repeated_promise_sends_no_entries() {
+    let mut node = Node::campaign();
+    node.hear(2, Kind::Promise, 0, Position::ZERO);
+    node.hear(3, Kind::Promise, 0, Position::new(1, 1));
+    assert_eq!(node.hear(3, Kind::Promise, 0, Position::new(1, 1)), []);
 }
 
 /// A candidate asks for a log with four entries of this length at every heartbeat. Returns at which milliseconds it gets an answer.

@@ -153,6 +153,10 @@ impl Cluster {
 
     fn command(&mut self, at: usize, command: Command<Configuration>) -> (News, Vec<Kind>, u32) {
         self.step(at, Input::Command { tag: Tag::ZERO, command });
+        self.finish()
+    }
+
+    fn finish(&mut self) -> (News, Vec<Kind>, u32) {
         let mut kinds = self.deliver();
         let mut ticks = 0;
         while self.answers.is_empty() {
@@ -185,6 +189,30 @@ fn paxos_s22_the_next_change_by_the_same_node_takes_one_round_trip() {
     let mut cluster = Cluster::new();
     assert!(cluster.write(0, "a").contains(&Kind::Prepare));
     assert!(!cluster.write(0, "b").contains(&Kind::Prepare));
+}
+
+/// Each start has the same seed.
+#[test]
+fn an_answer_from_before_a_restart_completes_no_read() {
+    let mut cluster = Cluster::new();
+    cluster.write(1, "old");
+    let read = |cluster: &mut Cluster| {
+        cluster.restart(0);
+        let command = Command::Register("k".into(), Change::Read);
+        cluster.step(0, Input::Command { tag: Tag::ZERO, command });
+    };
+    read(&mut cluster);
+    let late = cluster.queue.iter().find(|(_, to, _)| *to == 1).unwrap().2.clone();
+    let cell = cluster.cells[1][&K].clone();
+    cluster.step(1, Input::Message { from: NodeId::new(1), message: late, bytes: 0, cell: Some(&cell) });
+    let late = cluster.queue.pop_back().unwrap();
+    cluster.queue.clear();
+    cluster.down = Some(0);
+    cluster.write(1, "new");
+    cluster.down = None;
+    read(&mut cluster);
+    cluster.queue.push_front(late);
+    assert_eq!(cluster.finish().0, done("new"));
 }
 
 /// Otherwise it could use the same ballot again after a crash, because its own acceptor doesn't know it.

@@ -284,7 +284,7 @@ OnAppended(n, s, d, m) ==
     ELSE LET p == m.from
              known == Max(s.match[p], m.matched)
              streams == s.flow[p] \in {"Stream", "Full"}
-             outdated == ~streams /\ known + 1 < s.next[p]
+             outdated == ~streams /\ (m.matched <= s.match[p] \/ known + 1 < s.next[p])
              next == IF streams \/ outdated THEN Max(s.next[p], known + 1) ELSE known + 1
              flow == IF outdated THEN s.flow[p]
                      ELSE IF s.flow[p] = "Full" /\ s.next[p] - 1 > known THEN "Full" ELSE "Stream"
@@ -299,7 +299,7 @@ OnConflict(n, s, d, m) ==
     IF s.role # "Leader" THEN Silent(s)
     ELSE LET p == m.from
              best == LastAtMost(s.log, Min(m.hint[2], m.refused - 1), m.hint[1])[2]
-             stale == s.flow[p] # "Waiting" \/ m.refused + 1 # s.next[p]
+             stale == s.flow[p] # "Waiting" \/ m.refused + 1 # s.next[p] \/ m.refused <= s.match[p]
          IN IF ~Exact \/ stale THEN Silent(s) ELSE ReplicateTo(n, AdvanceCommit(n, AfterConflict(n, s, p, best), d), p)
 
 (* Parts of snapshots change nothing. Once a snapshot is complete, it is an input of its own: see StoreSnapshot. *)
@@ -471,9 +471,14 @@ Crash(n, k) ==
 (* A step that changes nothing in memory: a timer, a read or a refused proposal. A leader may use it to send. A server without a vote
    forgets a silent leader, instead of starting an election. *)
 Forgetful(s) == IF s.role = "Leader" THEN s ELSE [s EXCEPT !.leader = 0]
+(* The first questions of a follower wait for its disk. It may write its ballot again for that: see paxos/spec/Questions.tla. *)
+Question(n, s) == SendAfterWrites([from |-> n, to |-> s.leader, kind |-> "Read", term |-> s.term])
 Quiet(n) ==
     /\ ~Exact
-    /\ \E s \in {node[n], Forgetful(node[n])} : CarryOut(n, Silent(s), net, disk[n], sealed[n], <<>>)
+    /\ \/ \E s \in {node[n], Forgetful(node[n])} : CarryOut(n, Silent(s), net, disk[n], sealed[n], <<>>)
+       \/ /\ node[n].role = "Follower" /\ node[n].leader # 0
+          /\ \E d \in {disk[n], Append(disk[n], Image(node[n]))} :
+                 CarryOut(n, Outcome(node[n], <<Question(n, node[n])>>), net, d, sealed[n], <<>>)
     /\ UNCHANGED spent
 
 (* A leader that hears from no quorum steps down (thesis, section 6.2). *)

@@ -1,6 +1,7 @@
 //! The persistent state besides the log (figure 2): the current term and the vote.
 
 use synod_transport::ids::{NodeId, Term};
+use synod_transport::replication::replica::Questions;
 use synod_transport::store::HardState;
 
 /// The current term and the vote in it. Both are stored as one atomic value, so a crash cannot separate them (raft_s01).
@@ -25,12 +26,12 @@ impl Ballot {
         HardState::from_array(bytes)
     }
 
-    /// Decodes what [`Ballot::encode`] wrote; `None` for any other bytes.
+    /// Decodes what [`Ballot::encode`] wrote, also if a node has added the counter of its restarts. `None` for any other bytes.
     pub fn decode(state: &HardState) -> Option<Self> {
         let (term, rest) = state.as_bytes().split_first_chunk::<8>()?;
         let (flag, rest) = rest.split_first()?;
         let (id, rest) = rest.split_first_chunk::<8>()?;
-        if !rest.is_empty() {
+        if !Questions::may_follow_ballot(rest) {
             return None;
         }
         let id = u64::from_le_bytes(*id);

@@ -9,6 +9,7 @@
 //!
 //! - clocks: `now`, `election_deadline`, `leader_heard_at`, `arrival`, `failover`, `disks`, `heartbeat_at` and `check_at`;
 //! - randomness: `seed` and `rng` only determine the dropped deadlines;
+//! - what numbers the questions of followers, because the model checker reads only on leaders;
 //! - `active` and `active_before`, which only check-quorum reads;
 //! - the retransmission timer and the congestion window of each peer, which only delay messages: the model checker always passes two
 //!   heartbeat intervals at once, and then a message without an answer counts as lost;
@@ -24,6 +25,7 @@ use synod_transport::explorable::{Explorable, Renaming};
 use synod_transport::ids::Term;
 use synod_transport::machine::{Fatal, Role};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet};
+use synod_transport::replication::replica::Questions;
 use synod_transport::replication::{Arrival, Command};
 use synod_transport::rng::Rng;
 use synod_transport::store::HardState;
@@ -67,6 +69,7 @@ where
         (self.failover, self.disks) = Default::default();
         self.config.seed = 0;
         self.rng = Rng::new(0);
+        self.replica.questions = Questions::with_new_seed();
         self.reported = (Raft::role(self), Raft::term(self), self.leader);
         self.replica.reported_members = self.replica.latest_configuration();
         self.replica.writes.renumber();

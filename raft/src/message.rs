@@ -129,7 +129,7 @@ pub enum Message<C = Infallible> {
     Read {
         /// The follower's term.
         term: Term,
-        /// Identifies the question. Random, so that a restarted follower doesn't mistake an old answer for a new one.
+        /// Identifies the question among all that the follower has asked, also before a restart.
         number: u64,
     },
     /// Answer to [`Message::Read`].

@@ -11,7 +11,8 @@
 //! With a lease, the leader can answer at once. Members that hear from a leader don't vote for an election timeout. So if a quorum
 //! has answered heartbeats that were sent more recently than that, there is no newer leader (thesis, section 6.4.1).
 //!
-//! Followers ask the leader up to which index they must apply the log, and then answer reads themselves.
+//! Followers ask the leader up to which index they must apply the log, and then answer reads themselves. `Questions` of
+//! `synod-transport` numbers what they ask, so that an answer from before a restart confirms nothing.
 
 use core::time::Duration;
 
@@ -143,10 +144,11 @@ impl<H: ConfigurationHistory> Raft<H> {
             effects.events.push(Event::Refused { tag, reason: Refusal::Busy });
             return;
         }
-        let number = self.rng.next_u64();
+        let (number, ballot) = (self.replica.questions.number(self.rng.next_u64()), self.ballot);
+        let write = self.replica.write_before_questions(|| ballot.encode(), effects);
         let until = self.now.plus(self.config.election_timeout);
         self.asked.push_back(Asked { tag, number, until });
-        effects.send(leader, Message::Read { term: self.term(), number });
+        self.replica.send_after(write, leader, Message::Read { term: self.term(), number }, effects);
     }
 
     pub(crate) fn on_read_reply(&mut self, number: u64, index: Option<LogIndex>, effects: &mut EffectsOf<H>) {

@@ -53,8 +53,8 @@ impl<H: ConfigurationHistory> Raft<H> {
     ) -> Result<(), Fatal> {
         self.on_data_from(from, effects)?;
         let (term, at, matched) = (self.term(), chunk.snapshot.at.index, self.replica.commit);
-        match self.replica.receive_chunk(chunk, effects) {
-            Received::Next | Received::Invalid => {}
+        match self.replica.receive_chunk((from, term), chunk, effects) {
+            Received::Next | Received::Superseded | Received::Invalid => {}
             Received::Outdated => {
                 self.replica.send_after_writes(from, Message::Appended { term, matched }, effects);
             }
@@ -73,7 +73,7 @@ impl<H: ConfigurationHistory> Raft<H> {
         effects: &mut EffectsOf<H>,
     ) {
         let State::Leader(leader) = &mut self.state else { return };
-        if leader.followers.snapshot_stored(slot, at, stored, &self.replica) {
+        if leader.followers.snapshot_stored(slot, at, stored) {
             self.replicate_to(slot, effects);
         }
     }

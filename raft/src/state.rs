@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_transport::ids::{LogIndex, NodeId, Tag, Term};
 use synod_transport::machine::{Effects, Event, Fatal, Refusal, Role};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, QuorumSystem, Situation, Static};
-use synod_transport::replication::replica::{Followers, Replica};
+use synod_transport::replication::replica::{Followers, Questions, Replica};
 use synod_transport::replication::{
     Arrival, Config, ConfigError, DiskLatency, Failover, News, ReplicatedLog, RestoreError, TermLog,
 };
@@ -311,6 +311,10 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for Raft<H> {
 
     fn set_keep_entries(&mut self, count: u64) {
         self.config.keep_entries = count;
+    }
+
+    fn trust_seed(&mut self) {
+        self.replica.questions = Questions::with_new_seed();
     }
 
     fn is_idle(&self) -> bool {

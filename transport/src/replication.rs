@@ -121,6 +121,12 @@ pub trait ReplicatedLog<H: ConfigurationHistory>:
     /// Changes [`Config::keep_entries`] for later snapshots. A node keeps none if its log is damaged or its disk is full.
     fn set_keep_entries(&mut self, _count: u64) {}
 
+    /// Declares that no earlier start of this node had the same [`Config::seed`], for example because it is random. Call it before the first step.
+    ///
+    /// Without this, the first read after a restart may add a counter to the hard state, so that no late answer to an earlier start confirms it.
+    /// That takes one write, and release 2078c7b4 can't open the store until the node's term or vote changes.
+    fn trust_seed(&mut self) {}
+
     /// Whether no read, transfer or change waits for anything, so that a driver may withhold [`Input::Wake`](crate::machine::Input::Wake) until it calls
     /// [`restart_timers`](Self::restart_timers). The default is `false`: the driver must always wake the node.
     fn is_idle(&self) -> bool {

@@ -254,7 +254,8 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             since: self.now,
             presumed_live: NodeSet::EMPTY,
             heartbeat_at: self.now.plus(self.config.heartbeat_interval),
-            round: 0,
+            // While it adopted a log, this node numbered its heartbeats by the time. Answers to those must not confirm a read.
+            round: if preparing.source.is_some() { self.now.as_nanos() } else { 0 },
             transfer: None,
             successor: None,
             gave_up_lease: false,

@@ -7,6 +7,7 @@ use synod_transport::explorable::{Explorable, Renaming};
 use synod_transport::ids::Term;
 use synod_transport::machine::{Fatal, Role};
 use synod_transport::quorum::ConfigurationHistory;
+use synod_transport::replication::replica::Questions;
 use synod_transport::replication::{Arrival, Command, Progress, ReplicatedLog};
 use synod_transport::rng::Rng;
 use synod_transport::store::HardState;
@@ -49,6 +50,7 @@ where
         self.arrival = Arrival::default();
         (self.failover, self.disks, self.long_answer) = Default::default();
         self.rng = Rng::new(0);
+        self.replica.questions = Questions::with_new_seed();
         self.reported = (ReplicatedLog::role(self), self.promised, self.leader);
         self.replica.writes.renumber();
         match &mut self.state {

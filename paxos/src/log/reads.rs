@@ -2,7 +2,8 @@
 //!
 //! Whatever was decided before a read is in the logs of a quorum. So any node can ask the others how their logs end. Once a quorum has answered, the
 //! node knows what it must apply before it reads: everything up to the end of the newest log. Quorums of configurations that are two changes apart
-//! need not overlap, so it asks again whenever its configuration changes.
+//! need not overlap, so it asks again whenever its configuration changes. `Questions` of `synod-transport` numbers what it asks, so that an answer from before a
+//! restart confirms nothing.
 //!
 //! The leader has every decided entry unless it was replaced, so it only checks that a phase 2 quorum still follows it: a new leader would need a
 //! promise from one of those nodes. With a lease, it skips the check, because they have promised to wait before they follow another leader.
@@ -15,7 +16,7 @@ use synod_transport::quorum::{ConfigurationHistory, Phase};
 use synod_transport::time::Instant;
 
 use super::message::{Kind, Message};
-use super::state::{ConfigurationOf, EffectsOf, MultiPaxos, ReadRound, State};
+use super::state::{ConfigurationOf, EffectsOf, MultiPaxos, ReadRound, State, encode};
 
 impl<H: ConfigurationHistory> MultiPaxos<H> {
     pub(super) fn on_read(&mut self, tag: Tag, effects: &mut EffectsOf<H>) {
@@ -41,7 +42,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
                 (leader.round, Some(self.promised), decided)
             }
             State::Leading(leader) => (leader.round, Some(self.promised), self.replica.log.last()),
-            _ => (self.rng.next_u64(), None, self.replica.log.last()),
+            _ => (self.replica.questions.number(self.rng.next_u64()), None, self.replica.log.last()),
         };
         let tags = core::mem::take(&mut self.reads.waiting);
         let (retry_at, until) = (self.now, self.now.plus(self.config.election_timeout));
@@ -73,7 +74,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
                 preparing.loss.heartbeat_answered(number);
             }
         }
-        // A leader counts only numbers up to its last heartbeat. A higher one answers an earlier `Ask`, whose number is random.
+        // A leader counts only numbers up to its last heartbeat. A higher one answers an earlier `Ask`, whose number has the highest bit set.
         let last = if let State::Leading(leader) = &self.state { leader.round } else { 0 };
         let Some(round) = &mut self.reads.round else { return };
         let counts = match round.leads {
@@ -110,8 +111,14 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             self.start_reads(effects);
         } else if round.leads.is_none() && self.now >= round.retry_at {
             let question = self.message(Kind::Ask, round.number, Position::ZERO);
+            let write = self.replica.write_before_questions(|| encode(self.promised), effects);
             for (_, peer) in self.peers() {
-                self.replica.send_after_ballot(peer, question.clone(), effects);
+                self.replica.send_after(
+                    write.max(self.replica.writes.ballot),
+                    peer,
+                    question.clone(),
+                    effects,
+                );
             }
             if let Some(round) = &mut self.reads.round {
                 round.retry_at = self.now.plus(self.config.heartbeat_interval);
@@ -125,7 +132,8 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         let Some(round) = &mut self.reads.round else { return };
         if round.leads.is_none() && round.configuration != configuration {
             round.answered.clear();
-            (round.configuration, round.number) = (configuration, self.rng.next_u64());
+            (round.configuration, round.number) =
+                (configuration, self.replica.questions.number(self.rng.next_u64()));
             (round.newest, round.retry_at) = (self.replica.log.last(), self.now);
         }
     }

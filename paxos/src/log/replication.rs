@@ -76,11 +76,17 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         else {
             return;
         };
-        if progress.flow == Flow::Stream {
+        // The promise may be repeated, or older than an acknowledgement.
+        let next = common.index.min(last.previous()).max(*matched).next();
+        let is_news = match progress.flow {
+            Flow::Probe { waiting: false } => true,
+            Flow::Probe { waiting: true } => next < progress.next || common == end && end.index > *matched,
+            Flow::Stream | Flow::Snapshot { .. } => false,
+        };
+        if !is_news {
             return;
         }
-        // The promise may be late, and older than an acknowledgement.
-        progress.probe_from(common.index.min(last.previous()).max(*matched).next());
+        progress.probe_from(next);
         if common == end {
             *matched = common.index.max(*matched);
             progress.acknowledged(*matched, self.config.max_messages_in_flight);

@@ -8,7 +8,7 @@ use synod_transport::machine::{Effects, Event, Fatal, Refusal, Role};
 use synod_transport::quorum::{
     ConfigurationHistory, NodeSet, Phase, QuorumSystem, Situation, Static, Verdict,
 };
-use synod_transport::replication::replica::{Followers, Replica};
+use synod_transport::replication::replica::{Followers, Questions, Replica};
 use synod_transport::replication::{
     Arrival, Config, ConfigError, DiskLatency, Failover, LossDetector, News, ReplicatedLog, RestoreError,
     Retransmission, TermLog,
@@ -273,6 +273,10 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for MultiPaxos<H> {
         self.config.keep_entries = count;
     }
 
+    fn trust_seed(&mut self) {
+        self.replica.questions = Questions::with_new_seed();
+    }
+
     fn is_idle(&self) -> bool {
         let is_changing =
             matches!(&self.state, State::Leading(led) if led.transfer.is_some() || led.change.is_some());
@@ -342,11 +346,11 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for MultiPaxos<H> {
     }
 }
 
-fn encode(promised: Ballot) -> HardState {
+pub(super) fn encode(promised: Ballot) -> HardState {
     HardState::from_array(Term::from(promised).get().to_le_bytes())
 }
 
 pub(super) fn decode(state: &HardState) -> Option<Ballot> {
-    let bytes = <[u8; 8]>::try_from(state.as_bytes()).ok()?;
-    Some(Term::new(u64::from_le_bytes(bytes)).into())
+    let (ballot, rest) = state.as_bytes().split_first_chunk()?;
+    Questions::may_follow_ballot(rest).then(|| Term::new(u64::from_le_bytes(*ballot)).into())
 }

@@ -35,6 +35,7 @@ impl<Q: QuorumSystem + Clone + Eq + Hash + Debug + Send + Sync> Explorable for R
         let pending = self.last_write.get() - self.durable.get();
         (self.last_write, self.durable) = (WriteId::new(pending), WriteId::ZERO);
         self.pace = Pace::default();
+        self.trust_seed();
     }
 
     /// Ballots contain ids, so nodes can't be exchanged.

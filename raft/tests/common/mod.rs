@@ -472,9 +472,12 @@ impl<H: ConfigurationHistory + Clone> Node<H> {
 
     /// The same node after a crash. Writes that were not durable are lost, and so are the messages that waited for them.
     pub fn crash(&self) -> Self {
+        self.crash_with_seed(self.setup.config.seed.wrapping_add(100))
+    }
+
+    pub fn crash_with_seed(&self, seed: u64) -> Self {
         let mut setup = self.setup.clone();
-        setup.disk = self.disk.clone();
-        setup.config.seed = setup.config.seed.wrapping_add(100);
+        (setup.disk, setup.config.seed) = (self.disk.clone(), seed);
         let mut node = setup.start();
         node.now = self.now;
         node.wake();

@@ -80,10 +80,23 @@ fn there_is_no_lease_during_a_transfer_and_after_one_that_failed() {
 /// A follower of node 2, and the number with which it asks for its next read.
 fn asking() -> (Node, u64) {
     let mut follower = node(1).start();
-    follower.deliver(2, heartbeat(1, 0, 1));
-    let asked = follower.read(7).to(2);
-    let [Message::Read { number, .. }] = asked[..] else { panic!("{asked:?}") };
+    let number = ask(&mut follower);
     (follower, number)
+}
+
+/// Lets a node hear from node 2, and ask it for a read. Returns the number of the question.
+fn ask(follower: &mut Node) -> u64 {
+    follower.deliver(2, heartbeat(1, 0, 1));
+    let mut out = follower.read(7);
+    out.and(follower.persist());
+    question(&out).expect("a question")
+}
+
+fn question(out: &Out) -> Option<u64> {
+    out.send.iter().chain(&out.opened).find_map(|(_, message)| match message {
+        Message::Read { number, .. } => Some(*number),
+        _ => None,
+    })
 }
 
 fn reply(number: u64, index: Option<u64>) -> Message {
@@ -99,6 +112,38 @@ fn a_follower_reads_up_to_the_index_that_its_leader_names() {
     let (mut follower, number) = asking();
     let busy = Event::Refused { tag: Tag::new(7), reason: Refusal::Busy };
     assert_eq!(follower.deliver(2, reply(number, None)).events, [busy]);
+}
+
+/// Each start has the same seed, the same clock and the same inputs.
+#[test]
+fn an_answer_from_before_a_restart_confirms_no_read() {
+    let mut follower = node(1).config(|config| config.seed = 1).ballot(1, Some(2)).start();
+    let mut old = Vec::new();
+    for _ in 0..4 {
+        let number = ask(&mut follower);
+        for old in &old {
+            assert_eq!(ready(&follower.deliver(2, reply(*old, Some(1)))), NONE);
+        }
+        assert_eq!(ready(&follower.deliver(2, reply(number, Some(5)))), [5]);
+        old.push(number);
+        follower = follower.crash_with_seed(1);
+        assert_eq!((follower.term(), follower.vote()), (1, Some(2)));
+    }
+}
+
+/// Otherwise a crash would lead to the same stored state, and so to the same numbers.
+#[test]
+fn the_first_question_of_a_start_waits_for_one_write() {
+    for (stored_term, writes) in [(0, false), (1, true)] {
+        let mut follower = node(1).ballot(stored_term, None).start();
+        follower.deliver(2, heartbeat(1, 0, 1));
+        let (first, second) = (follower.read(1), follower.read(2));
+        assert_eq!((question(&first), question(&second)), (None, None));
+        assert_eq!((first.write.is_some(), second.write.is_some()), (writes, false), "a new term is enough");
+        assert!(question(&follower.persist()).is_some());
+        let later = follower.read(3);
+        assert!(question(&later).is_some() && later.write.is_none());
+    }
 }
 
 #[test]

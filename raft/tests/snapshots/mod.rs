@@ -114,11 +114,66 @@ fn a_leader_sends_one_part_after_the_other() {
     };
     assert_eq!(offset(&mut leader, 5, 4), Some(4));
     assert_eq!(offset(&mut leader, 5, 4), None, "the answer arrives twice");
-    assert_eq!(
-        offset(&mut leader, 3, 9),
-        Some(0),
-        "the peer has a part of an older snapshot, which is useless now"
-    );
+    assert_eq!(offset(&mut leader, 3, 9), None, "an answer about another snapshot");
+    assert_eq!(offset(&mut leader, 5, 8), Some(8));
+    assert_eq!(offset(&mut leader, 5, 4), None, "an old answer");
+    assert_eq!(offset(&mut leader, 5, 8), None, "the old answer has changed nothing");
+    assert!(leader.ack(3, 0).to(3).is_empty(), "an old acknowledgement of entries");
+    leader.propose(1, 1);
+    leader.persist();
+    leader.ack(2, 6);
+    leader.snapshot(6);
+    assert_eq!(offset(&mut leader, 5, 9), Some(0), "the peer's part of the older snapshot is useless now");
+    assert_eq!(offset(&mut leader, 5, 9), None);
+    assert_eq!(offset(&mut leader, 6, 4), Some(4));
+}
+
+/// The offset of the next part that the leader sends to node 3 by itself.
+fn repeated(leader: &mut Node) -> Option<u64> {
+    (0..5).flat_map(|_| leader.time_out().to(3)).find_map(|message| match message {
+        Message::Snapshot { chunk, .. } => Some(chunk.offset),
+        _ => None,
+    })
+}
+
+#[test]
+fn a_lost_part_is_repeated_and_a_follower_that_has_restarted_begins_again() {
+    let mut leader = node(1).config(|config| config.keep_entries = 0).plain().lead();
+    leader.ack(2, 1);
+    leader.snapshot(1);
+    assert_eq!(repeated(&mut leader), Some(0));
+    assert_eq!(leader.deliver(3, reply(1, 4)).to(3), [part(1, 4)]);
+    assert_eq!(repeated(&mut leader), Some(4));
+    assert_eq!(leader.deliver(3, reply(1, 0)).to(3), [], "this could also be an old answer");
+    leader.deliver(3, heartbeat_reply(1, 0));
+    assert_eq!(repeated(&mut leader), Some(0));
+    assert_eq!(leader.deliver(3, reply(1, 4)).to(3), [part(1, 4)]);
+}
+
+#[test]
+fn a_late_part_of_an_older_snapshot_does_not_restart_a_transfer() {
+    let mut follower = node(1).ballot(1, None).start();
+    assert!(follower.deliver(2, part(9, 0)).store_chunk);
+    stored(&mut follower, 9, 4);
+    let late = follower.deliver(2, part(7, 0));
+    assert!(late.is_silent() && !late.store_chunk);
+    assert!(follower.deliver(2, part(9, 4)).store_chunk);
+    // The next leader may have only the older one.
+    follower.deliver(3, heartbeat(2, 0, 1));
+    follower.persist();
+    let chunk = Box::new(Chunk { snapshot: snapshot(7), offset: 0 });
+    assert!(follower.deliver(3, Message::Snapshot { term: Term::new(2), chunk }).store_chunk);
+}
+
+#[test]
+fn old_answers_do_not_repeat_a_probe() {
+    let mut leader = node(1).log(&[1]).plain().lead();
+    leader.ack(3, 2);
+    leader.propose(1, 1);
+    let is_probe = |message: &Message| matches!(message, Message::Append { .. });
+    assert!((0..5).any(|_| leader.time_out().to(3).iter().any(is_probe)), "the entry counts as lost");
+    assert_eq!(leader.deliver(3, conflict(leader.term(), 2, (0, 0))).to(3), [], "it has that entry");
+    assert_eq!(leader.ack(3, 2).to(3), []);
 }
 
 #[test]

@@ -227,7 +227,8 @@ impl BoundNode {
         let seed = store.0 ^ incarnation.get();
         let config = Config { id: identity.id, auto_campaign: true, seed, ..options.consensus.clone() };
         let history = History::joining(identity.id, Member::learner(store, self.address));
-        let protocol = L::restore(config, history, &summary)?;
+        let mut protocol = L::restore(config, history, &summary)?;
+        protocol.trust_seed();
 
         let (labels, directory) =
             (metrics::labels(identity), record.sentinel.as_deref().and_then(Path::parent));

@@ -382,7 +382,10 @@ fn protocol(
         History::joining(id, member(id, own))
     };
     let seed = RandomState::new().build_hasher().finish();
-    Machine::new(id, members, seed, &store.summary()).ok_or(RegistersError::Number(id.get()))
+    let mut machine =
+        Machine::new(id, members, seed, &store.summary()).ok_or(RegistersError::Number(id.get()))?;
+    machine.trust_seed();
+    Ok(machine)
 }
 
 /// Serves [`Remote::registers`](crate::Remote::registers).

@@ -43,9 +43,6 @@ pub struct NodeBuilder<M, S, V> {
 
 impl<V: Service + Send + 'static> Node<V> {
     /// Returns a builder for a node. It takes a protocol, the log store whose summary the protocol was created from, and a service.
-    ///
-    /// Give Raft and Multi-Paxos a new `Config::seed` at each start. They number their reads from it, so with the same seed, a late answer
-    /// from before a restart could confirm a new read.
     pub fn builder<M: Machine, S: LogStore>(machine: M, store: S, service: V) -> NodeBuilder<M, S, V> {
         NodeBuilder { machine, store, service, snapshots: None, options: Options::default() }
     }

@@ -51,8 +51,8 @@ pub struct Config {
     /// no clock is faster or slower than real time by more than this many parts per million. Use the same value on all nodes. It
     /// needs check-quorum. Default `None`: the leader asks a quorum before it answers.
     pub lease_drift_ppm: Option<u32>,
-    /// The seed of the random election timeouts, and of the numbers that match answers to reads. Use a different one for each node and each start.
-    /// Otherwise a late answer from before a restart could confirm a new read.
+    /// The seed of the random election timeouts, and of the numbers that match answers to reads. Any seed is safe, also the same one after a
+    /// restart. Nodes with different seeds split fewer votes. Default: the id.
     pub seed: u64,
 }
 

@@ -63,6 +63,10 @@ pub struct Progress {
     copied_after: Option<LogIndex>,
     /// The length of the last snapshot chunk that the peer has stored. It estimates the next chunk, whose length only the driver knows.
     chunk_bytes: Option<u64>,
+    /// The index of the snapshot that the last chunk belonged to.
+    snapshot: LogIndex,
+    /// What the peer has last claimed to have of that snapshot, if that is less than it had before.
+    stored_less: Option<u64>,
 }
 
 impl Progress {
@@ -81,6 +85,8 @@ impl Progress {
             loss: LossDetector::default(),
             copied_after: None,
             chunk_bytes: None,
+            snapshot: LogIndex::ZERO,
+            stored_less: None,
         }
     }
 
@@ -128,10 +134,10 @@ impl Progress {
     /// The peer's log matches up to `matched`. An old answer to an earlier message says nothing about a later probe.
     #[inline(always)]
     pub fn acknowledged(&mut self, matched: LogIndex, window: u32) {
-        self.timer.answered();
-        self.unheard = 0;
+        self.answered();
         if self.flow != Flow::Stream {
-            if matched.next() < self.next {
+            let needs_snapshot = matches!(self.flow, Flow::Snapshot { .. }) && matched < self.next;
+            if matched.next() < self.next || needs_snapshot {
                 return;
             }
             self.flow = Flow::Stream;
@@ -150,6 +156,14 @@ impl Progress {
                 (self.window, self.calm) = (self.window + 1, 0);
             }
         }
+    }
+
+    /// The peer has answered a message, perhaps a copy. The next one may have waited behind it, so its timeout begins again.
+    #[doc(hidden)]
+    #[inline(always)]
+    pub fn answered(&mut self) {
+        self.timer.answered();
+        self.unheard = 0;
     }
 
     /// Whether the peer, which lacks the entry at `refused`, answers a message that is still in flight. Then that message, or one
@@ -186,18 +200,40 @@ impl Progress {
         }
     }
 
-    /// The peer has stored this much of the snapshot. Returns false for an answer that arrives twice.
-    pub fn snapshot_stored(&mut self, bytes: u64) -> bool {
-        match &mut self.flow {
-            Flow::Snapshot { stored, waiting } if *stored != bytes => {
-                self.chunk_bytes = bytes.checked_sub(*stored).or(self.chunk_bytes);
-                (*stored, *waiting) = (bytes, false);
-                self.timer.answered();
-                self.unheard = 0;
-                true
+    /// The peer gets a chunk of the snapshot at this index. Returns its offset, which is zero if the last chunk belonged to another snapshot.
+    #[doc(hidden)]
+    pub fn continue_snapshot(&mut self, at: LogIndex) -> u64 {
+        match self.flow {
+            Flow::Snapshot { stored, .. } if self.snapshot == at => stored,
+            _ => {
+                self.needs_snapshot();
+                self.flow = Flow::Snapshot { stored: 0, waiting: false };
+                (self.snapshot, self.stored_less) = (at, None);
+                0
             }
-            _ => false,
         }
+    }
+
+    /// Whether the last chunk belonged to the snapshot at this index.
+    #[doc(hidden)]
+    pub fn is_sending_snapshot(&self, at: LogIndex) -> bool {
+        self.snapshot == at
+    }
+
+    /// The peer has stored this much of the snapshot. Returns whether that is more than before, so that the next part may be sent.
+    ///
+    /// An answer with fewer bytes is old, or the peer has restarted. The leader can't tell which, so it goes back only if the current part stays
+    /// unanswered. If every such answer sent a part, a network that repeats messages would multiply them without end.
+    pub fn snapshot_stored(&mut self, bytes: u64) -> bool {
+        let Flow::Snapshot { stored, waiting } = &mut self.flow else { return false };
+        if bytes <= *stored {
+            self.stored_less = Some(bytes).filter(|bytes| *bytes < *stored).or(self.stored_less);
+            return false;
+        }
+        (self.chunk_bytes, self.stored_less) = (Some(bytes - *stored), None);
+        (*stored, *waiting) = (bytes, false);
+        self.answered();
+        true
     }
 
     /// The peer has answered this round of heartbeats. With check-quorum, its number is the time at which it began.
@@ -258,7 +294,10 @@ impl Progress {
         self.timer.copied();
         let after = self.copy_after(log, matched, config);
         match &mut self.flow {
-            Flow::Probe { waiting } | Flow::Snapshot { waiting, .. } => *waiting = false,
+            Flow::Probe { waiting } => *waiting = false,
+            Flow::Snapshot { stored, waiting } => {
+                (*stored, *waiting) = (self.stored_less.take().unwrap_or(*stored), false);
+            }
             Flow::Stream if after < log.base().index => self.probe_from(matched.next()),
             Flow::Stream => {
                 self.copied_after = Some(after).filter(|after| *after > matched);
@@ -319,7 +358,10 @@ impl Progress {
         self.timer.repeated(is_reachable);
         self.bytes.restart();
         match &mut self.flow {
-            Flow::Probe { waiting } | Flow::Snapshot { waiting, .. } => *waiting = false,
+            Flow::Probe { waiting } => *waiting = false,
+            Flow::Snapshot { stored, waiting } => {
+                (*stored, *waiting) = (self.stored_less.take().unwrap_or(*stored), false);
+            }
             Flow::Stream => self.probe_from(matched.next()),
         }
     }
@@ -503,6 +545,7 @@ mod tests {
         assert!(peer.snapshot_stored(512) && peer.may_send());
         peer.sent(at(9));
         assert!(!peer.snapshot_stored(512) && !peer.may_send(), "the answer arrives twice");
+        assert!(!peer.snapshot_stored(0) && !peer.may_send(), "an old answer");
     }
 
     #[test]

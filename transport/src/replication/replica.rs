@@ -8,8 +8,10 @@
 
 mod followers;
 mod log;
+mod questions;
 mod snapshots;
 
 pub use followers::{Followers, Part};
 pub use log::{Merged, Replica};
+pub use questions::Questions;
 pub use snapshots::Received;

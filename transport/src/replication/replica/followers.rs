@@ -81,16 +81,12 @@ fn next_part<H: ConfigurationHistory>(
         return None;
     }
     let room = progress.room(&replica.log, matched, config)?;
-    let (limit, stored) = match progress.flow {
-        Flow::Stream => (config.max_batch, 0),
-        Flow::Probe { .. } => (1, 0),
-        Flow::Snapshot { stored, .. } => (1, stored),
-    };
-    let part = replica.part_after(progress.next.previous(), (limit, room), stored)?;
-    match &part {
+    let limit = if progress.flow == Flow::Stream { config.max_batch } else { 1 };
+    let mut part = replica.part_after(progress.next.previous(), (limit, room), 0)?;
+    match &mut part {
         Part::Entries(span) | Part::Configuration(span, _) => progress.sent(span.last().index),
         Part::Snapshot(chunk) => {
-            progress.needs_snapshot();
+            chunk.offset = progress.continue_snapshot(chunk.snapshot.at.index).min(chunk.snapshot.len);
             progress.sent(chunk.snapshot.at.index);
         }
     }
@@ -174,7 +170,7 @@ impl Followers {
         send_missing(progress, *matched, replica, config, |part| send(id, part));
     }
 
-    /// A follower's log matches up to this index, and that part is durable.
+    /// A follower's log matches up to this index, and that part is durable. An old or repeated answer makes no room for another message.
     ///
     /// # Errors
     /// If the leader's log is shorter.
@@ -188,8 +184,12 @@ impl Followers {
     ) -> Result<(), Fatal> {
         require(matched <= replica.log.last().index, "a follower acknowledges only what its leader has")?;
         if let (Some(known), Some(progress)) = (self.matched.get_mut(slot), self.peers.get_mut(slot)) {
-            *known = matched.max(*known);
-            progress.acknowledged(*known, config.max_messages_in_flight);
+            if matched > *known {
+                *known = matched;
+                progress.acknowledged(matched, config.max_messages_in_flight);
+            } else {
+                progress.answered();
+            }
         }
         Ok(())
     }
@@ -208,25 +208,17 @@ impl Followers {
         let Some((known, progress)) = self.matched.get_mut(slot).zip(self.peers.get_mut(slot)) else {
             return false;
         };
-        if !progress.is_refused(refused) {
+        if refused <= *known || !progress.is_refused(refused) {
             return false;
         }
         progress.probe_from(guess.max(*known).next());
         true
     }
 
-    /// A follower has stored this much of the snapshot at this index. Returns false for an answer that arrives twice.
-    pub fn snapshot_stored<H>(
-        &mut self,
-        slot: usize,
-        at: LogIndex,
-        stored: u64,
-        replica: &Replica<H>,
-    ) -> bool {
-        // The answer may be about an earlier snapshot. The transfer of the latest one then starts from the beginning.
-        let is_latest = replica.snapshot.as_ref().is_some_and(|snapshot| snapshot.at.index == at);
-        let stored = if is_latest { stored } else { 0 };
-        self.peers.get_mut(slot).is_some_and(|progress| progress.snapshot_stored(stored))
+    /// A follower has stored this much of the snapshot at this index. Returns false for an old or repeated answer.
+    pub fn snapshot_stored(&mut self, slot: usize, at: LogIndex, stored: u64) -> bool {
+        let Some(progress) = self.peers.get_mut(slot) else { return false };
+        progress.is_sending_snapshot(at) && progress.snapshot_stored(stored)
     }
 
     /// "If there exists an N such that N > commitIndex, a majority of matchIndex\[i\] ≥ N, and log\[N\].term == currentTerm: set commitIndex = N"

@@ -1,11 +1,12 @@
 //! The log of one node: appending to it, and replacing what conflicts with the leader's (section 5.3).
 
+use super::questions::Questions;
 use crate::ids::{LogIndex, NodeId, Position, Tag, Term, WriteId};
 use crate::log::{Runs, Span};
 use crate::machine::{Effects, Event, Fatal, Message as _, Refusal};
 use crate::quorum::ConfigurationHistory;
 use crate::replication::{self, Config, News, RestoreError, TermLog, Writes};
-use crate::store::{Append, Body, LogSummary, SnapshotMeta, Write};
+use crate::store::{Append, Body, HardState, LogSummary, SnapshotMeta, Write};
 use crate::wire::Writer;
 
 /// A node's copy of the log, without payloads.
@@ -23,6 +24,10 @@ pub struct Replica<H> {
     pub snapshot: Option<SnapshotMeta>,
     /// The snapshot that another node is sending, and how many bytes of it are stored.
     pub receiving: Option<(SnapshotMeta, u64)>,
+    /// Who has sent that snapshot, and in which term.
+    pub(super) receiving_from: (NodeId, Term),
+    /// Numbers the questions that this node asks before it reads.
+    pub questions: Questions,
     /// The entry with the last configuration reported to the caller.
     pub reported_members: Option<Position>,
 }
@@ -52,6 +57,8 @@ impl<H: ConfigurationHistory> Replica<H> {
             log,
             snapshot: None,
             receiving: None,
+            receiving_from: (NodeId::ZERO, Term::ZERO),
+            questions: Questions::new(stored.hard_state.unwrap_or_default()),
             reported_members: None,
         })
     }
@@ -237,8 +244,29 @@ impl<H: ConfigurationHistory> Replica<H> {
         self.send_after(write, to, message, effects);
     }
 
+    /// Returns the write that must be durable before a [question](Questions) leaves, and requests it if there is none yet. `ballot` encodes
+    /// the current term and vote.
+    pub fn write_before_questions<M, N>(
+        &mut self,
+        ballot: impl FnOnce() -> HardState,
+        effects: &mut Effects<M, N>,
+    ) -> WriteId {
+        if self.questions.replaced_by.is_none() {
+            let has_same_ballot = self.writes.ballot == WriteId::ZERO;
+            if has_same_ballot {
+                let state = self.questions.counted(ballot());
+                self.write(effects).hard_state = Some(state);
+            }
+            self.questions.replaced_by =
+                Some(if has_same_ballot { self.writes.last } else { self.writes.ballot });
+        }
+        // Sealed messages leave in their order, so a question waits for the newest write.
+        if self.questions.replaced_by > Some(self.writes.durable) { self.writes.last } else { WriteId::ZERO }
+    }
+
+    /// Sends a message once this write is durable.
     #[inline(always)]
-    fn send_after<M, N>(&self, write: WriteId, to: NodeId, message: M, effects: &mut Effects<M, N>) {
+    pub fn send_after<M, N>(&self, write: WriteId, to: NodeId, message: M, effects: &mut Effects<M, N>) {
         if write <= self.writes.durable {
             effects.send(to, message);
         } else {

@@ -1,7 +1,7 @@
 //! Snapshots replace old entries, so that the log doesn't grow forever (section 7).
 
 use super::log::Replica;
-use crate::ids::LogIndex;
+use crate::ids::{LogIndex, NodeId, Term};
 use crate::machine::{Effects, Fatal};
 use crate::quorum::ConfigurationHistory;
 use crate::replication::{Config, MAX_INDEX, members_in};
@@ -22,13 +22,20 @@ pub enum Received {
     },
     /// Everything in the snapshot is committed here.
     Outdated,
+    /// It arrives late: its sender has already begun to send a later snapshot.
+    Superseded,
     /// No correct node could have sent it.
     Invalid,
 }
 
 impl<H: ConfigurationHistory> Replica<H> {
-    /// `InstallSnapshot` (figure 13).
-    pub fn receive_chunk<M, N>(&mut self, chunk: Chunk, effects: &mut Effects<M, N>) -> Received {
+    /// `InstallSnapshot` (figure 13), from this node in this term.
+    pub fn receive_chunk<M, N>(
+        &mut self,
+        from: (NodeId, Term),
+        chunk: Chunk,
+        effects: &mut Effects<M, N>,
+    ) -> Received {
         let Chunk { snapshot, offset } = chunk;
         if snapshot.at.index <= self.commit {
             return Received::Outdated;
@@ -36,6 +43,11 @@ impl<H: ConfigurationHistory> Replica<H> {
         if snapshot.at.index.get() >= MAX_INDEX || members_in::<H>(&snapshot).is_err() {
             return Received::Invalid;
         }
+        let is_older = self.receiving.as_ref().is_some_and(|(newest, _)| snapshot.at.index < newest.at.index);
+        if is_older && from == self.receiving_from {
+            return Received::Superseded;
+        }
+        self.receiving_from = from;
         let known = self.receiving.take().filter(|(receiving, _)| *receiving == snapshot);
         let (is_new, stored) = known.map_or((true, 0), |(_, stored)| (false, stored));
         self.receiving = Some((snapshot, stored));

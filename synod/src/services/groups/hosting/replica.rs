@@ -177,7 +177,9 @@ impl Factory {
         let is_eager = record.leader == member && self.consensus.pre_vote;
         let seed = self.environment.random().map_err(|_| StartError::Random)?;
         let config = Config { id: steps::id(member), auto_campaign: true, seed, ..self.consensus.clone() };
-        let inner = Quiescent::new(L::restore(config.clone(), history, &stored)?, &config);
+        let mut protocol = L::restore(config.clone(), history, &stored)?;
+        protocol.trust_seed();
+        let inner = Quiescent::new(protocol, &config);
         let (inner, shown) = (if is_eager { inner.eager() } else { inner }, Arc::<Shown>::default());
         let stores = (&mut log, &mut snapshots);
         let stored = Stored::new(key.group(), stores, config.keep_entries, Arc::clone(&self.alarm));

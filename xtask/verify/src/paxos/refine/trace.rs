@@ -246,7 +246,8 @@ impl Node {
     fn make_durable(&mut self, through: u64, behavior: &mut Behavior<'_>) -> Result<(), RunError> {
         while self.writes.front().is_some_and(|write| write.id <= through) {
             let Some(write) = self.writes.pop_front() else { break };
-            if let Some(ballot) = write.promises {
+            // A node that counts its starts stores the same ballot again.
+            if let Some(ballot) = write.promises.filter(|ballot| *ballot != self.promised) {
                 if ballot < self.promised {
                     return Err(
                         behavior.unfit(self.id, "the node stores a lower ballot than it has promised")
