@@ -111,6 +111,10 @@ pub struct Simulation<M: Machine> {
     nodes: Vec<Node<M>>,
     links: Links,
     interceptor: Option<Interceptor<M::Message>>,
+    /// The most extra copies of a message, and their longest delay in nanoseconds.
+    repeats: (u64, u64),
+    /// The number of syncs and of stored chunks of snapshots.
+    pub(crate) stored: u64,
     heap: Heap,
     factory: Factory<M>,
     clients: Clients,
@@ -164,6 +168,8 @@ impl<M: Machine> Simulation<M> {
             nodes,
             links,
             interceptor: None,
+            repeats: (0, 0),
+            stored: 0,
             heap: Heap::default(),
             factory,
             clients,
@@ -213,6 +219,12 @@ impl<M: Machine> Simulation<M> {
         decide: impl FnMut(NodeId, NodeId, &M::Message) -> Option<Duration> + 'static,
     ) {
         self.interceptor = Some(Box::new(decide));
+    }
+
+    /// Delivers up to `copies` extra copies of every message that isn't lost, until all faults end. Each arrives at a random time `within` this
+    /// long after the original, so it can overtake others or outlive a restart of its receiver.
+    pub fn repeat_messages(&mut self, copies: u64, within: Duration) {
+        self.repeats = (copies, u64::try_from(within.as_nanos()).unwrap_or(u64::MAX));
     }
 
     /// Ends the trace.
@@ -335,6 +347,10 @@ impl<M: Machine> Simulation<M> {
 
     pub(crate) fn node(&self, id: NodeId) -> Option<&Node<M>> {
         self.nodes.get(place(id)?)
+    }
+
+    pub(crate) fn node_count(&self) -> u64 {
+        self.nodes.len() as u64
     }
 
     fn count(&mut self, what: &'static str) {

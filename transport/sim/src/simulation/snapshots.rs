@@ -57,6 +57,7 @@ impl<M: Machine> Simulation<M> {
                 node.applied = thaw(&node.snapshots);
                 self.count("snapshots-received");
             }
+            self.stored += u64::from(stored.is_ok());
             self.snapshot_stored(at, snapshot, stored);
         }
     }

@@ -147,6 +147,7 @@ impl<M: Machine> Simulation<M> {
                 host.store_mut().finish_sync();
                 let result = take_receipts(host, now);
                 self.count("syncs");
+                self.stored += 1;
                 let settled = self.settle(at, result);
                 self.give_deferred(at);
                 return settled;
@@ -246,8 +247,27 @@ impl<M: Machine> Simulation<M> {
                 self.in_flight += 1;
                 self.heap.push(when, SimEvent::Deliver { at: receiver, from: id(at), frame, garbled });
             }
+            if let Some(arrival) = fate.first.filter(|_| self.faulty && self.repeats.0 > 0) {
+                self.repeat((at, receiver), &frame, arrival);
+            }
         }
         self.frames = frames;
+    }
+
+    /// See [`Simulation::repeat_messages`].
+    fn repeat(&mut self, (from, to): (usize, usize), frame: &Bytes, arrival: u64) {
+        let (most, within) = self.repeats;
+        let room = self.options.in_flight.saturating_sub(self.in_flight) as u64;
+        for _ in 0..self.rng_network.between(0, most).min(room) {
+            let when = arrival.saturating_add(self.rng_network.between(1, within));
+            self.count(Fault::Duplicate.name());
+            self.note(|| frame_note::<M>("Duplicate", (id(from), id(to)), frame, None));
+            self.in_flight += 1;
+            self.heap.push(
+                when,
+                SimEvent::Deliver { at: to, from: id(from), frame: frame.clone(), garbled: false },
+            );
+        }
     }
 
     fn apply_interceptor(&mut self, from: NodeId, to: NodeId, frame: &Bytes, fate: &mut crate::links::Fate) {
