@@ -34,6 +34,8 @@ pub fn simulate_all(seeds: std::ops::Range<u64>, fault: Option<&Fault>) -> Resul
         seen.extend(connectivity::simulate_all(seeds.clone())?);
     }
     add_counts(&mut seen, log_cluster::simulate_all(seeds.clone(), fault)?);
+    add_counts(&mut seen, simulate::simulate_all_with_repeats(seeds.clone(), fault)?);
+    add_counts(&mut seen, log_cluster::simulate_all_with_repeats(seeds.clone(), fault)?);
     add_counts(&mut seen, log_cluster::simulate_all_with_churn(seeds, fault)?);
     Ok(seen)
 }

@@ -48,6 +48,10 @@ synod_plant::faults! {
     OldReads = "old-reads" breaks "registers are linearizable"
         edit("registers::round::new", "Ballot::from(Term::new(number))", "Ballot::from(Term::new(1))");
 
+    /// A node that restarts with the same seed numbers its reads as before.
+    RestartRepeatsReads = "restart-repeats-reads" breaks "registers are linearizable"
+        edit("registers::new", "Rng::new(seed).fork(starts)", "Rng::new(seed)");
+
     /// Repeats a change that may have taken effect.
     RepeatChange = "repeat-change" breaks "registers are linearizable"
         edit("registers::round::may_have_changed", "matches!(self.step, Step::Accept { changed: true, .. }) && self.change != Change::Read", "false");
@@ -218,6 +222,21 @@ synod_plant::faults! {
     /// A leader's reads count answers to earlier heartbeats.
     OldHeartbeats = "old-heartbeats" breaks "read freshness"
         edit("log::reads::on_alive", "(round.number..=last).contains(&number)", "number <= last");
+
+    /// A node that restarts with the same seed numbers its questions as before.
+    RestartRepeatsQuestions = "restart-repeats-questions" breaks "read freshness"
+        edit("replica::log::write_before_questions", "self.writes.ballot == WriteId::ZERO", "false");
+
+    /// A leader sends a part of a snapshot for every answer that differs from the last one.
+    OldAnswersSendChunks = "old-answers-send-chunks" breaks "bounded messages"
+        edit("replica::followers::snapshot_stored", "progress.snapshot_stored(stored)",
+            "match &mut progress.flow {
+                Flow::Snapshot { stored: known, waiting } if *known != stored => {
+                    (*known, *waiting) = (stored, false);
+                    true
+                }
+                _ => false,
+            }");
 
     /// A leader learns nothing from answers to heartbeats, and repeats messages only when its timer expires. Raft shares this code.
     WaitForTimer = "wait-for-timer" breaks "timeliness"

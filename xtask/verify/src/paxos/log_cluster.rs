@@ -7,7 +7,7 @@ use std::ops::Range;
 use crate::coverage::{Counts, Coverage, add_counts};
 use crate::raft::small_cluster::{Figure3, Setup};
 use crate::raft::unreliable::{self, Scenario, Times};
-use crate::raft::{LogState, View, churn, managed};
+use crate::raft::{LogState, View, churn, managed, repeats};
 use synod_membership::quorum::Flexible;
 use synod_sim::explorer::cluster::Bounds;
 use synod_sim::history::Request;
@@ -184,6 +184,19 @@ pub fn simulate_all(seeds: Range<u64>, fault: Option<&Fault>) -> Result<Counts, 
 pub fn simulate_all_with_churn(seeds: Range<u64>, fault: Option<&Fault>) -> Result<Counts, String> {
     count_events(seeds, fault, churn::EVENTS, |seed| events_of(simulate_churn, seed))
         .map_err(|violation| format!("with churn, {violation}"))
+}
+
+/// The same for clusters whose network [repeats] messages.
+///
+/// # Errors
+/// The first seed that breaks an invariant, or whose cluster doesn't recover.
+pub fn simulate_all_with_repeats(seeds: Range<u64>, fault: Option<&Fault>) -> Result<Counts, String> {
+    let simulate = |seed, coverage: &Coverage| {
+        let start = majorities(repeats::NODES, |id, _| repeats::config(id));
+        run(&mut repeats::simulation_of(seed, start, None), &mut invariants(coverage))
+    };
+    count_events(seeds, fault, &[], |seed| events_of(simulate, seed))
+        .map_err(|violation| format!("with repeats, {violation}"))
 }
 
 fn events_of(simulate: fn(u64, &Coverage) -> Outcome, seed: u64) -> Result<Counts, String> {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use synod_membership::configuration::{Configuration, History, Member, StoreId};
 use synod_membership::quorum::Flexible;
 use synod_sim::history::{self, Request, Status};
+use synod_sim::invariants::BoundedMessages;
 use synod_sim::linear::{self, Answer, Kind, Operation};
 use synod_sim::load::Load;
 use synod_sim::options::Options;
@@ -21,6 +22,8 @@ use crate::coverage::Counts;
 use crate::paxos::Fault;
 use crate::paxos::registers::{Change, Command, News, Registers, Value};
 use crate::paxos::run::count_events;
+use crate::raft::repeats;
+use crate::raft::setup::fixed;
 
 /// Three of these nodes found a cluster whose members change. The others wait until they are added.
 const NODES: u64 = 7;
@@ -137,10 +140,10 @@ where
 {
     let members = Members::new((1..=options.nodes).map(NodeId::new));
     let members = members.and_then(|members| Static::with_quorums(members, quorums)).ok();
-    simulate_with(seed, options, move |_| members.clone(), None)
+    simulate_with(seed, options, move |_| members.clone(), None, false)
 }
 
-fn simulate_changing_members(seed: u64) -> (Outcome, Vec<Operation>) {
+fn simulate_changing_members(seed: u64, has_repeats: bool) -> (Outcome, Vec<Operation>) {
     let member = |id: NodeId| Member::voter(StoreId(id.get()), ([127, 0, 0, 1], 1).into());
     let founders = Configuration::new([1, 2, 3].map(NodeId::new).map(|id| (id, member(id)))).ok();
     let (rng, highest) = (Rng::new(seed), NodeId::new(3));
@@ -153,7 +156,7 @@ fn simulate_changing_members(seed: u64) -> (Outcome, Vec<Operation>) {
             History::joining(id, member(id))
         })
     };
-    simulate_with(seed, &Options::new(NODES), history, operator)
+    simulate_with(seed, &Options::new(NODES), history, operator, has_repeats)
 }
 
 /// Keeps about two thirds of the members, and adds up to two.
@@ -165,15 +168,17 @@ fn goal(operator: &mut Operator<Configuration>) -> Option<Configuration> {
     Configuration::new(ids.map(|id| (NodeId::new(id), Member { store: StoreId(id), ..*template }))).ok()
 }
 
+/// With `has_repeats`, the network [repeats] messages, and each node has the same seed in all its starts.
 fn simulate_with<H: ConfigurationHistory<Configuration: Eq> + Clone + Eq + 'static>(
     seed: u64,
     options: &Options,
     members: impl Fn(NodeId) -> Option<H> + 'static,
     operator: Option<Operator<H::Configuration>>,
+    has_repeats: bool,
 ) -> (Outcome, Vec<Operation>) {
-    let start = move |id, _incarnation, seed, stored: &_| {
+    let start = move |id: NodeId, _incarnation, seed, stored: &_| {
         members(id)
-            .and_then(|it| Registers::new(id, it, seed, stored))
+            .and_then(|it| Registers::new(id, it, if has_repeats { id.get() } else { seed }, stored))
             .ok_or_else(|| "invalid members".to_owned())
     };
     // With few registers, the clients themselves would copy all of them to new members.
@@ -181,7 +186,10 @@ fn simulate_with<H: ConfigurationHistory<Configuration: Eq> + Clone + Eq + 'stat
     let notes = Rc::default();
     let clients = Clients { notes: Rc::clone(&notes), keys, operator, tests: 0..0 };
     let mut simulation = Simulation::with_load(seed, options, Box::new(start), Box::new(clients));
-    let mut outcome = run(&mut simulation, &mut []);
+    if has_repeats {
+        simulation = repeats::repeating(simulation);
+    }
+    let mut outcome = run(&mut simulation, &mut [Box::new(BoundedMessages::default())]);
     let Notes { answers, others, events } = notes.take();
     events.into_iter().for_each(|event| *outcome.counts.entry(event).or_default() += 1);
     let history = (0..)
@@ -198,19 +206,38 @@ fn simulate_with<H: ConfigurationHistory<Configuration: Eq> + Clone + Eq + 'stat
 pub fn simulate_all(seeds: std::ops::Range<u64>, fault: Option<&Fault>) -> Result<Counts, String> {
     let grid = Flexible::grid([[0, 1], [2, 3]]).map_err(|error| error.to_string())?;
     count_events(seeds, fault, &[CHANGED, UNDONE, CONTINUED], |seed| {
-        let (mut outcome, history) = match seed % 5 {
+        check(match seed % 5 {
             0 | 1 => simulate(seed, &Options::new(3), Majority::new(NodeSet::first(3))),
             2 => simulate(seed, &Options::new(4), grid.clone()),
-            _ => simulate_changing_members(seed),
-        };
-        if let Some(violation) = outcome.violation {
-            return Err(violation.to_string());
-        }
-        linear::check(&history).map_err(|failure| failure.to_string())?;
-        let answered = history.iter().filter(|operation| operation.complete.is_some()).count();
-        outcome.counts.insert(ANSWERED, answered as u64);
-        Ok(outcome.counts)
+            _ => simulate_changing_members(seed, false),
+        })
     })
+}
+
+/// The same for clusters whose network [repeats] messages.
+///
+/// # Errors
+/// The first seed whose clients see something impossible, whose messages multiply, or whose cluster doesn't recover.
+pub fn simulate_all_with_repeats(
+    seeds: std::ops::Range<u64>,
+    fault: Option<&Fault>,
+) -> Result<Counts, String> {
+    let simulate = |seed| match seed % 5 {
+        4 => simulate_changing_members(seed, true),
+        _ => simulate_with(seed, &repeats::options(seed), |_| fixed(repeats::NODES).ok(), None, true),
+    };
+    count_events(seeds, fault, &[], |seed| check(simulate(seed)))
+        .map_err(|violation| format!("registers with repeats, {violation}"))
+}
+
+fn check((mut outcome, history): (Outcome, Vec<Operation>)) -> Result<Counts, String> {
+    if let Some(violation) = outcome.violation {
+        return Err(violation.to_string());
+    }
+    linear::check(&history).map_err(|failure| failure.to_string())?;
+    let answered = history.iter().filter(|operation| operation.complete.is_some()).count();
+    outcome.counts.insert(ANSWERED, answered as u64);
+    Ok(outcome.counts)
 }
 
 fn operation(

@@ -183,11 +183,24 @@ synod_plant::faults! {
         edit("replication::follow_leader", "self.config.lease_drift_ppm.is_none()", "true");
     /// A follower answers reads without asking the leader (raft_s33).
     FollowerReadsAlone = "follower-reads-alone" breaks "read freshness"
-        edit("reads::ask_leader", "effects.send(leader, Message::Read { term: self.term(), number });",
+        edit("reads::ask_leader", "self.replica.send_after(write, leader, Message::Read { term: self.term(), number }, effects);",
             "self.on_read_reply(number, Some(self.replica.commit), effects);");
     /// A follower numbers its questions so that the answer to an earlier one fits (raft_s27).
     ReuseQuestion = "reuse-question" breaks "read freshness"
         edit("reads::ask_leader", "self.rng.next_u64()", "self.term().get()");
+    /// A follower that restarts with the same seed numbers its questions as before.
+    RestartRepeatsQuestions = "restart-repeats-questions" breaks "read freshness"
+        edit("replica::log::write_before_questions", "self.writes.ballot == WriteId::ZERO", "false");
+    /// A leader sends a part of a snapshot for every answer that differs from the last one.
+    OldAnswersSendChunks = "old-answers-send-chunks" breaks "bounded messages"
+        edit("replica::followers::snapshot_stored", "progress.snapshot_stored(stored)",
+            "match &mut progress.flow {
+                Flow::Snapshot { stored: known, waiting } if *known != stored => {
+                    (*known, *waiting) = (stored, false);
+                    true
+                }
+                _ => false,
+            }");
     /// A read that arrives during a round of heartbeats is confirmed by it (raft_s27).
     JoinRunningRound = "join-running-round" breaks "read freshness"
         edit("reads::confirm_reads", "0..count", "0..leader.reads.len()");

@@ -7,6 +7,7 @@ use synod_sim::options::DriverFault;
 use crate::raft::churn::CHURN;
 use crate::raft::fault::Fault;
 use crate::raft::managed::MANAGED;
+use crate::raft::repeats::REPEATS;
 
 /// A fault that can be planted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -112,6 +113,7 @@ pub fn entry(plant: Plant) -> Option<&'static Entry> {
 
 const FIXED: Checker = Checker::Simulation { seeds: 3_000, clusters: &[5, 3] };
 const WITH_CHURN: Checker = Checker::Simulation { seeds: 100, clusters: &[CHURN] };
+const WITH_REPEATS: Checker = Checker::Simulation { seeds: 400, clusters: &[REPEATS] };
 const SIM: &[Checker] = &[FIXED];
 const SIM_AND_EXPLORATION: &[Checker] = &[FIXED, Checker::Exploration];
 const TRACES: Checker = Checker::Traces { seeds: 40 };
@@ -135,7 +137,8 @@ const fn core(
 /// Only matters if members change, or if nodes purge their logs.
 const fn managed(fault: Fault, scenario: &'static str, seed: u64) -> Entry {
     let checkers = &[Checker::Simulation { seeds: 3_000, clusters: &[MANAGED] }];
-    let or = &["machine", "store", "garbled", "liveness", "endless", "state machine safety"];
+    let or =
+        &["machine", "store", "garbled", "liveness", "endless", "bounded messages", "state machine safety"];
     Entry { seed, ..core(fault, scenario, or, FOLLOWS, checkers) }
 }
 
@@ -192,6 +195,8 @@ pub const ENTRIES: &[Entry] = &[
     managed(Fault::JoinRunningRound, "raft_s27", 15),
     managed(Fault::LeaseBeforeOwnCommit, "raft_s29", 9),
     core(Fault::LearnerKeepsLeading, "4.2.2", &[], "", &[WITH_CHURN]),
+    core(Fault::RestartRepeatsQuestions, "6.4", &[], "", &[WITH_REPEATS]),
+    core(Fault::OldAnswersSendChunks, "section 7", &[], "", &[WITH_REPEATS]),
     lease(Fault::LeaseDuringTransfer, "raft_s28"),
     lease(Fault::LeaseIgnoresDrift, "6.4.1"),
     lease(Fault::VoteDuringLease, "6.4.1"),

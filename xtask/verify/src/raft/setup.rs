@@ -17,6 +17,7 @@ use crate::raft::simulation_invariants;
 pub fn invariants<M: Machine + LogState + 'static>() -> Vec<Box<dyn Invariant<M>>> {
     let mut all = simulation_invariants::all();
     all.extend(synod_sim::invariants::all::<M>());
+    all.push(Box::new(synod_sim::invariants::BoundedMessages::default()));
     all
 }
 

@@ -17,10 +17,11 @@ use crate::raft::fault::Fault;
 use crate::raft::managed::{self, MANAGED};
 use crate::raft::node::{self, Node};
 use crate::raft::registry::Plant;
+use crate::raft::repeats::{self, REPEATS};
 use crate::raft::setup::{config, factory_of, fixed, invariants};
 use crate::raft::unreliable::{self, Scenario, Times};
 
-/// Simulates a cluster with this many nodes, or one whose members change if that is [`MANAGED`] or [`CHURN`]. The seed
+/// Simulates a cluster with this many nodes, or of the kind [`MANAGED`], [`CHURN`] or [`REPEATS`]. The seed
 /// determines everything that happens. Returns the result and the events that occurred.
 pub fn simulate(seed: u64, nodes: u64, plant: Option<Plant>) -> (Outcome, Coverage) {
     // Only writing a trace can fail.
@@ -57,6 +58,10 @@ fn run(seed: u64, nodes: u64, plant: Option<Plant>, out: Trace) -> ((Outcome, Co
     } else if nodes == MANAGED {
         let simulation =
             managed::simulation_of(seed, nodes_with(fault, managed::settings(seed)), driver_fault, &coverage);
+        traced(simulation, out, |it| synod_sim::run(it, &mut watched(&coverage)))
+    } else if nodes == REPEATS {
+        let start = nodes_with(fault, |id, _| (repeats::config(id), fixed(repeats::NODES)));
+        let simulation = repeats::simulation_of(seed, start, driver_fault);
         traced(simulation, out, |it| synod_sim::run(it, &mut watched(&coverage)))
     } else {
         let options = Options { driver_fault, ..Options::new(nodes) };

@@ -27,7 +27,7 @@ use synod_verify::raft::{churn, leases};
 use synod_verify::paxos::explore::{System, explore};
 use synod_verify::paxos::log::MultiPaxos;
 use synod_verify::paxos::log_cluster::LEADER_CHANGE;
-use synod_verify::paxos::simulate::{simulate, simulate_all};
+use synod_verify::paxos::simulate::{simulate, simulate_all, simulate_all_with_repeats};
 use synod_verify::paxos::{Fault, claims, log_cluster, script};
 
 /// Runs the test that must fail.
@@ -78,6 +78,15 @@ fn test(fault: Fault) {
         Fault::WaitForTimer => commands_and_snapshots_arrive_in_time_on_an_unreliable_network,
         Fault::LearnerKeepsLeading => {
             return assert_eq!(log_cluster::simulate_all_with_churn(0..1000, Some(&fault)).map(drop), Ok(()));
+        }
+        Fault::RestartRepeatsReads => {
+            return assert_eq!(simulate_all_with_repeats(0..1000, Some(&fault)).map(drop), Ok(()));
+        }
+        Fault::RestartRepeatsQuestions | Fault::OldAnswersSendChunks => {
+            return assert_eq!(
+                log_cluster::simulate_all_with_repeats(0..1000, Some(&fault)).map(drop),
+                Ok(())
+            );
         }
         Fault::LeaseIgnoresClocks | Fault::PromiseDuringLease | Fault::ReportEndsLease => {
             no_read_from_a_lease_is_stale
@@ -145,6 +154,23 @@ fn logs_are_consistent_in_six_hundred_simulations() {
 fn logs_are_consistent_with_churn() {
     let seen = log_cluster::simulate_all_with_churn(0..60, None).unwrap();
     assert!(seen.values().all(|count| *count > 0), "{seen:?}");
+}
+
+#[test]
+fn repeated_messages_do_no_harm() {
+    assert!(log_cluster::simulate_all_with_repeats(0..60, None).unwrap().contains_key("snapshots-received"));
+    assert!(simulate_all_with_repeats(0..60, None).unwrap().contains_key("restart"));
+}
+
+#[test]
+fn repeated_messages_show_the_faults_that_need_them() {
+    for (fault, invariant) in [
+        (Fault::RestartRepeatsQuestions, "read-freshness"),
+        (Fault::OldAnswersSendChunks, "bounded-messages"),
+    ] {
+        let found = log_cluster::simulate_all_with_repeats(0..1000, Some(&fault)).err();
+        assert!(found.as_ref().is_some_and(|it| it.contains(invariant)), "{fault:?}: {found:?}");
+    }
 }
 
 /// So the second tier doesn't depend on a lucky seed.

@@ -7,7 +7,7 @@ use synod_picture::{Look, Run, checked_story, page, read_lines};
 use synod_sim::SharedBuffer;
 use synod_transport::trace::read;
 use synod_verify::raft::registry::Plant;
-use synod_verify::raft::{CHURN, MANAGED};
+use synod_verify::raft::{CHURN, MANAGED, REPEATS};
 use xtask::write_file;
 
 /// The option that hints suggest for [`Simulation::command`].
@@ -15,7 +15,11 @@ pub(crate) const TRACE: &str = "--trace run.ndjson";
 
 /// What to write after `--nodes` to get this cluster.
 pub(crate) fn nodes_option(nodes: u64) -> String {
-    if nodes == CHURN { "churn".to_owned() } else { nodes.to_string() }
+    match nodes {
+        CHURN => "churn".to_owned(),
+        REPEATS => "repeats".to_owned(),
+        _ => nodes.to_string(),
+    }
 }
 
 /// A simulation to run or to draw.
@@ -84,6 +88,7 @@ impl Simulation<'_> {
     fn cluster(&self) -> String {
         match self.nodes {
             MANAGED => "Raft nodes with changing members".to_owned(),
+            REPEATS => "Raft nodes whose messages are repeated".to_owned(),
             CHURN => "Raft nodes with changing voters and delayed links".to_owned(),
             nodes => format!("{nodes} Raft nodes"),
         }

@@ -9,7 +9,7 @@ use indicatif::ProgressBar;
 use synod_verify::coverage::{Counts, add_counts};
 use synod_verify::raft::coverage::EVENTS;
 use synod_verify::raft::registry::Plant;
-use synod_verify::raft::{CHURN, churn, managed};
+use synod_verify::raft::{CHURN, REPEATS, churn, managed};
 
 use xtask::Verdict;
 
@@ -28,9 +28,9 @@ pub(crate) struct Args {
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// The cluster sizes; 0 is a cluster whose members change, and `churn` one whose voters change all the time. --trace, and --html with
-    /// --seed, only use the first one.
-    #[arg(long, value_delimiter = ',', default_value = "3,5,0,churn", value_parser = parse_nodes)]
+    /// The cluster sizes; 0 is a cluster whose members change, `churn` one whose voters change all the time, and `repeats` one whose network
+    /// repeats messages. --trace, and --html with --seed, only use the first one.
+    #[arg(long, value_delimiter = ',', default_value = "3,5,0,churn,repeats", value_parser = parse_nodes)]
     nodes: Vec<u64>,
     /// Plant a fault, and stop at the first seed that finds it. `all` tests every fault. An unknown name lists all names.
     #[arg(long, value_name = "NAME")]
@@ -50,10 +50,11 @@ pub(crate) struct Args {
 }
 
 fn parse_nodes(word: &str) -> Result<u64, &'static str> {
-    if word == "churn" {
-        return Ok(CHURN);
+    match word {
+        "churn" => Ok(CHURN),
+        "repeats" => Ok(REPEATS),
+        _ => word.parse().ok().filter(|nodes| *nodes <= 7).ok_or("must be from 0 to 7, `churn` or `repeats`"),
     }
-    word.parse().ok().filter(|nodes| *nodes <= 7).ok_or("must be from 0 to 7, or `churn`")
 }
 
 impl Args {

@@ -3,5 +3,6 @@
 mod managed;
 mod planted;
 mod refine;
+mod repeats;
 mod simulation;
 mod small_cluster;

@@ -3,7 +3,7 @@
 use synod_verify::raft::refine::{edges, expected_states, setup_of, simulated, specification};
 use synod_verify::raft::registry::{self, Checker, Plant};
 use synod_verify::raft::small_cluster::{Setup, explore};
-use synod_verify::raft::{CHURN, Fault, MANAGED};
+use synod_verify::raft::{CHURN, Fault, MANAGED, REPEATS};
 use synod_verify::refine::{RunError, TraceError};
 
 /// The cfgs of `Raft.tla` that describe an exploration, with the number of states that TLC finds.
@@ -95,7 +95,7 @@ fn every_other_planted_fault_has_a_model_that_finds_it() {
         let entry = registry::entry(Plant::Core(*fault)).unwrap();
         !matches!(
             entry.checkers,
-            [Checker::Simulation { clusters: [MANAGED | CHURN], .. } | Checker::Leases { .. }]
+            [Checker::Simulation { clusters: [MANAGED | CHURN | REPEATS], .. } | Checker::Leases { .. }]
         )
     };
     let without: Vec<_> = Fault::ALL
