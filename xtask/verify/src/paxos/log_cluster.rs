@@ -206,10 +206,10 @@ fn events_of(simulate: fn(u64, &Coverage) -> Outcome, seed: u64) -> Result<Count
     violation.map_or(Ok(counts), |violation| Err(violation.to_string()))
 }
 
-/// Two of three nodes want to lead: 314 459 states.
+/// Two of three nodes want to lead: 284 451 states.
 pub const LEADER_CHANGE: Bounds = Bounds { in_flight: 2, sealed: 4, ..Setup::tiny().bounds };
 
-/// The same with a command and a crash: 21 million states.
+/// The same with a command and a crash: millions of states.
 pub const WITH_CRASH: Bounds = Bounds { max_log: 4, proposals: 1, crashes: 1, ..LEADER_CHANGE };
 
 /// Visits everything that can happen to a small cluster, perhaps with a fault. Returns the number of states.

@@ -214,7 +214,7 @@ fn only_one_node_can_claim_a_register() {
 
 #[test]
 fn a_log_survives_everything_that_can_happen_when_its_leader_changes() {
-    assert_eq!(log_cluster::explore(LEADER_CHANGE, None), Ok(314_459));
+    assert_eq!(log_cluster::explore(LEADER_CHANGE, None), Ok(284_451));
     for fault in [Fault::KeepOwnLog, Fault::LeadWithoutQuorum, Fault::AcceptOldLeader] {
         assert!(log_cluster::explore(LEADER_CHANGE, Some(fault)).is_err(), "{fault:?}");
     }

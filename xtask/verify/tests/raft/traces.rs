@@ -64,8 +64,11 @@ impl Replica {
             self.log.extend(terms(append.get("runs")));
         }
         if let Some(state) = write.get("hard_state") {
-            self.ballot = (number(state.get("term")), number(state.get("vote")));
-            self.ballot_write = self.written;
+            let ballot = (number(state.get("term")), number(state.get("vote")));
+            // A follower that counts its starts writes the same ballot again.
+            if ballot != self.ballot {
+                (self.ballot, self.ballot_write) = (ballot, self.written);
+            }
         }
     }
 
