@@ -147,7 +147,8 @@ impl Node {
             sent = self.step(Input::Persisted(Receipt::attest(write.id)));
         }
         let all = Receipt::attest(WriteId::new(u64::MAX));
-        for it in effects.send.into_iter().chain(effects.sealed.into_iter().flat_map(|it| it.open(&all))) {
+        for it in effects.send.into_iter().chain(effects.sealed.into_iter().map(|it| it.open(&all).unwrap()))
+        {
             match it.to.get() {
                 1 => sent.extend(self.step(Input::message(it.to, it.message))),
                 3 => sent.push(it.message),

@@ -193,7 +193,7 @@ fn paxos_s22_the_next_change_by_the_same_node_takes_one_round_trip() {
 
 /// Each start has the same seed.
 #[test]
-fn an_answer_from_before_a_restart_completes_no_read() {
+pub(crate) fn an_answer_from_before_a_restart_completes_no_read() {
     let mut cluster = Cluster::new();
     cluster.write(1, "old");
     let read = |cluster: &mut Cluster| {

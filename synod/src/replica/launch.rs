@@ -229,7 +229,6 @@ impl BoundNode {
         let history = History::joining(identity.id, Member::learner(store, self.address));
         let mut protocol = L::restore(config, history, &summary)?;
         protocol.trust_seed();
-
         let (labels, directory) =
             (metrics::labels(identity), record.sentinel.as_deref().and_then(Path::parent));
         log.holds_time = self.environment.is_simulated();

@@ -79,9 +79,7 @@ fn test(fault: Fault) {
         Fault::LearnerKeepsLeading => {
             return assert_eq!(log_cluster::simulate_all_with_churn(0..1000, Some(&fault)).map(drop), Ok(()));
         }
-        Fault::RestartRepeatsReads => {
-            return assert_eq!(simulate_all_with_repeats(0..1000, Some(&fault)).map(drop), Ok(()));
-        }
+        Fault::RestartRepeatsReads => registers_alone::an_answer_from_before_a_restart_completes_no_read,
         Fault::RestartRepeatsQuestions | Fault::OldAnswersSendChunks => {
             return assert_eq!(
                 log_cluster::simulate_all_with_repeats(0..1000, Some(&fault)).map(drop),

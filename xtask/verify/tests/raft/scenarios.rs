@@ -65,6 +65,8 @@ const WITHOUT_SCENARIO: &[Fault] = &[
     Fault::SnapshotInstalledEarly,
     Fault::FollowerReadsAlone,
     Fault::ReuseQuestion,
+    Fault::RestartRepeatsQuestions,
+    Fault::OldAnswersSendChunks,
     Fault::JoinRunningRound,
     Fault::LeaseBeforeOwnCommit,
     Fault::LeaseIgnoresDrift,
