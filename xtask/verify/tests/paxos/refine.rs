@@ -33,16 +33,16 @@ fn the_specification_rejects_planted_faults() {
     // To save time, each search begins at a seed that is known to reveal the fault.
     for (fault, from, action) in [
         (Fault::KeepOwnLog, 2, "Lead"),
-        (Fault::AdoptLongest, 13, "Lead"),
+        (Fault::AdoptLongest, 146, "Lead"),
         (Fault::LeadWithoutQuorum, 0, "Lead"),
-        (Fault::CountOldLogs, 19, "Lead"),
+        (Fault::CountOldLogs, 35, "Lead"),
         (Fault::ForgetPromise, 0, "SendPromise"),
-        (Fault::AcceptOldLeader, 2, "Accept"),
-        (Fault::AcceptGap, 5, "Accept"),
+        (Fault::AcceptOldLeader, 11, "Accept"),
+        (Fault::AcceptGap, 49, "Accept"),
         (Fault::AnswerBeforeSync, 0, "Accept"),
         (Fault::DecideOldEntries, 1, "Learn"),
         (Fault::CountUnsynced, 1, "Learn"),
-        (Fault::DecideBeyondMatch, 5, "Learn"),
+        (Fault::DecideBeyondMatch, 49, "Learn"),
     ] {
         let is_rejected = |seed| is_refused(&simulated(&module, seed, Some(fault)), action);
         assert!((from..from + 200).any(is_rejected), "no {action} is rejected with {fault:?}");
