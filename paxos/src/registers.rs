@@ -93,9 +93,9 @@ pub struct Registers<H = Static> {
     started: u64,
     /// Depends on `starts` as it was stored.
     seed: u64,
-    /// How many starts of this node have sent a read.
+    /// How many starts of this node have written or sent a read.
     starts: u64,
-    /// The write that counts this start, once a read has needed it.
+    /// The write that counts this start.
     start_write: Option<WriteId>,
 }
 
@@ -286,7 +286,12 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
 
     fn write(&mut self, cell: Cell, out: &mut EffectsOf<H>) -> WriteId {
         self.last_write = self.last_write.next();
-        let hard_state = (cell.is_empty() || cell.key == VIEW).then(|| self.hard_state());
+        // Count this start with its first write, so that reads still work if the disk fills later.
+        let is_first = self.start_write.is_none();
+        if is_first {
+            (self.starts, self.start_write) = (self.starts.wrapping_add(1), Some(self.last_write));
+        }
+        let hard_state = (is_first || cell.is_empty() || cell.key == VIEW).then(|| self.hard_state());
         out.write = Some(Write { hard_state, ..Write::new(self.last_write) });
         out.cells.push(cell);
         self.last_write
@@ -302,6 +307,10 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         let is_read = |it: &Outgoing<Message>| it.message.kind == Kind::Look && it.message.key != PING;
         if self.start_write.is_some_and(|write| write <= self.durable) || !out.send.iter().any(is_read) {
             return;
+        }
+        if self.is_disk_full {
+            // They would pile up behind that write.
+            return out.send.retain(|it| !is_read(it));
         }
         if self.start_write.is_none() {
             self.starts = self.starts.wrapping_add(1);

@@ -408,6 +408,19 @@ pub(crate) fn a_register_is_copied_although_a_write_to_it_has_failed() {
 }
 
 #[test]
+fn a_node_that_starts_with_a_full_disk_holds_back_no_reads() {
+    let mut cluster = Cluster::new();
+    cluster.write(0, "a");
+    cluster.restart(0);
+    cluster.nodes[0].set_disk_full(true);
+    let before = cluster.stored[0].hard_state;
+    assert_eq!(cluster.run(0, Change::Read).0, News::Unknown);
+    assert_eq!(cluster.stored[0].hard_state, before);
+    cluster.nodes[0].set_disk_full(false);
+    assert_eq!(cluster.run(0, Change::Read).0, done("a"));
+}
+
+#[test]
 fn a_node_with_a_full_disk_writes_nothing_and_still_reads() {
     let mut cluster = Cluster::new();
     cluster.write(0, "a");

@@ -89,6 +89,8 @@ pub(crate) struct Node<M: Machine> {
     clock_ppm: i64,
     applied: Vec<Entry>,
     snapshots: MemSnapshotStore,
+    /// The index of the latest snapshot that this node has begun to receive, and the most bytes that it has had of it.
+    furthest_chunk: (u64, u64),
     role: Option<(Role, Term, Option<NodeId>)>,
     paused: bool,
     /// Events that wait for the end of a pause or for room on the disk.
@@ -113,7 +115,7 @@ pub struct Simulation<M: Machine> {
     interceptor: Option<Interceptor<M::Message>>,
     /// The most extra copies of a message, and their longest delay in nanoseconds.
     repeats: (u64, u64),
-    /// The number of syncs and of stored chunks of snapshots.
+    /// The number of syncs and of new chunks of snapshots.
     pub(crate) stored: u64,
     heap: Heap,
     factory: Factory<M>,
@@ -394,6 +396,7 @@ impl<M: Machine> Node<M> {
             clock_ppm: ppm,
             applied: Vec::new(),
             snapshots: MemSnapshotStore::new(u64::MAX),
+            furthest_chunk: (0, 0),
             role: None,
             paused: false,
             deferred: Vec::new(),

@@ -16,7 +16,7 @@ const TICKS: u64 = 30;
 
 /// The number of messages is bounded by the progress that the cluster makes. This holds for any protocol.
 ///
-/// A unit of progress is a client's request, a sync of a disk, a stored chunk of a snapshot, or 100 ms of time. Within any three seconds, the
+/// A unit of progress is a client's request, a sync of a disk, a new chunk of a snapshot, or 100 ms of time. Within any three seconds, the
 /// cluster may send a fixed number of messages for each unit and each node. A protocol that answers old or repeated answers exceeds every such
 /// bound once the network [repeats messages](Simulation::repeat_messages).
 #[derive(Debug)]

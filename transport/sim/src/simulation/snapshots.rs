@@ -53,11 +53,14 @@ impl<M: Machine> Simulation<M> {
             let Some(node) = self.nodes.get_mut(at) else { return };
             let snapshot = chunk.snapshot.clone();
             let stored = receive(&mut node.snapshots, chunk, &bytes);
+            // A chunk that is stored again is no progress.
+            let reached = (snapshot.at.index.get(), *stored.as_ref().unwrap_or(&0));
+            self.stored += u64::from(reached > node.furthest_chunk);
+            node.furthest_chunk = node.furthest_chunk.max(reached);
             if stored == Ok(snapshot.len) {
                 node.applied = thaw(&node.snapshots);
                 self.count("snapshots-received");
             }
-            self.stored += u64::from(stored.is_ok());
             self.snapshot_stored(at, snapshot, stored);
         }
     }
