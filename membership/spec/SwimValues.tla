@@ -7,18 +7,25 @@
    - A member that hears a value of its own earlier process repeats its latest write with a higher version.
    - So does a member whose write would be replaced by one that is known to be older. Values travel with their age.
 
+   Clocks can be wrong, so each write also has a stamp that is higher than those of all writes that its member has seen.
+   A member never takes a write that has seen its own for an older one.
+
    A deletion is a write that leaves a tombstone. A member may drop its tombstones up to a version, its floor. From then on it
    answers a value at or below the floor with a tombstone, unless it has that key. It takes over the floor of another member
-   only if both have the same live values.
+   only if both have the same live values. A member whose value is younger than the floor gives it a higher version instead
+   of accepting the tombstone, whoever has written it.
 
    The operators in the code:
 
    - `Write`: `Gossip::write`
    - `Hear`: `Gossip::learn_value` and `Gossip::release_if_synced`
+   - `IsOlder`: `Dated::is_after`
+   - `IsRescued`: `Gossip::outlives_floor`
    - `Purge`: `Store::purge`
    - `Adopt`: `Store::adopt_floor`
 
-   Differences from the code: a sync is one step and never times out, ages are exact, and there are no members' states. *)
+   Differences from the code: a sync is one step and never times out, and there are no members' states. Clocks are either
+   exact or arbitrary. The stamp is only the clock of `Past`, without its origins. *)
 EXTENDS Naturals
 
 CONSTANTS
@@ -27,6 +34,8 @@ CONSTANTS
     Restarts,       \* How often a member restarts, and so loses its memory.
     HasAges,        \* False for messages of earlier releases.
     Deletes,        \* Whether members delete keys.
+    WrongClocks,    \* Whether clocks say anything at all.
+    EarlyFloor,     \* Whether a member may have a floor before the first write.
     Fault           \* "none", or a mistake that the invariants must find.
 
 VARIABLES
@@ -38,9 +47,14 @@ VARIABLES
     deletions,      \* The writes that are deletions.
     buried,         \* The highest version of a tombstone that the process has had.
     obsolete,       \* Values that all others had when a process that hadn't synced wrote a new one.
+    stamp,          \* With wrong clocks, the stamp of each write.
+    seen,           \* With wrong clocks, the writes that each process has seen, directly or through others.
+    past,           \* With wrong clocks, the writes that each write had seen.
+    undone,         \* Whether a write was repeated to beat one that had seen it.
     writes, restarts
 
-vars == <<entry, written, held, synced, floor, deletions, buried, obsolete, writes, restarts>>
+causality == <<stamp, seen, past, undone>>
+vars == <<entry, written, held, synced, floor, deletions, buried, obsolete, writes, restarts, causality>>
 
 Nobody == 99        \* The writer of a tombstone. It wins every tie.
 None == [version |-> 0, by |-> 0, value |-> 0]
@@ -61,6 +75,19 @@ Put(n, e) ==
     /\ entry' = [entry EXCEPT ![n] = IF e.by = Nobody /\ e.version <= floor[n] THEN None ELSE e]
     /\ buried' = [buried EXCEPT ![n] = IF e.by = Nobody THEN Max(@, e.version) ELSE @]
 
+Stamp(n) ==
+    IF ~WrongClocks THEN UNCHANGED causality
+    ELSE /\ \E time \in 1..Writes :
+                /\ Fault = "stamp-by-clock" \/ \A w \in seen[n] : time > stamp[w]
+                /\ stamp' = [stamp EXCEPT ![writes + 1] = time]
+         /\ past' = [past EXCEPT ![writes + 1] = seen[n]]
+         /\ seen' = [seen EXCEPT ![n] = @ \cup {writes + 1}]
+         /\ UNCHANGED undone
+
+(* With wrong clocks, the worst happens: every age says that the other write is older. *)
+IsOlder(other, own) ==
+    IF WrongClocks THEN stamp[other] < stamp[own] \/ Fault = "trust-ages" ELSE other < own
+
 Write(n, isDeletion) ==
     /\ writes < Writes
     /\ writes' = writes + 1
@@ -70,6 +97,7 @@ Write(n, isDeletion) ==
        THEN Put(n, After(entry[n], n, writes', isDeletion)) /\ UNCHANGED held
        ELSE held' = [held EXCEPT ![n] = TRUE] /\ UNCHANGED <<entry, buried>>
     /\ obsolete' = obsolete \cup {value \in 1..writes : ~synced[n] /\ \A m \in Members \ {n} : entry[m].value = value}
+    /\ Stamp(n)
     /\ UNCHANGED <<synced, floor, restarts>>
 
 IsPurged(n, e) == IsLive(e) /\ entry[n] = None /\ e.version <= floor[n] /\ Fault # "no-floor"
@@ -81,31 +109,39 @@ Told(n, m) ==
     ELSE IF IsPurged(n, entry[m]) THEN None
     ELSE entry[m]
 
+(* Without deletions of this key, an early floor is older than all of its writes. *)
+IsRescued(n, m) == EarlyFloor /\ deletions = {} /\ IsPurged(m, entry[n]) /\ Fault # "only-writers-rescue"
+
 Hear(n, m) ==
     /\ m # n
     /\ LET heard == Told(n, m)
            is_new == Replaces(heard, entry[n])
            newest == IF is_new THEN heard ELSE entry[n]
            is_own == heard.by = n /\ Fault # "believe-earlier-process"
-           is_older == HasAges /\ entry[n].value = written[n] /\ heard.value < written[n] /\ Fault # "ignore-ages"
+           is_older == HasAges /\ entry[n].value = written[n] /\ IsOlder(heard.value, written[n]) /\ Fault # "ignore-ages"
            repeats == held[n] \/ (is_new /\ written[n] > 0 /\ (is_own \/ is_older))
-       IN Put(n, IF repeats THEN After(newest, n, written[n], written[n] \in deletions) ELSE newest)
+       IN /\ Put(n, IF IsRescued(n, m) THEN [entry[n] EXCEPT !.version = floor[m] + 1]
+                    ELSE IF repeats THEN After(newest, n, written[n], written[n] \in deletions) ELSE newest)
+          /\ IF WrongClocks /\ heard # None
+             THEN /\ seen' = [seen EXCEPT ![n] = @ \cup {heard.value} \cup past[heard.value]]
+                  /\ undone' = (undone \/ (repeats /\ written[n] \in past[heard.value]))
+             ELSE UNCHANGED <<seen, undone>>
     /\ held' = [held EXCEPT ![n] = FALSE]
     /\ synced' = [synced EXCEPT ![n] = TRUE]
-    /\ UNCHANGED <<written, floor, deletions, obsolete, writes, restarts>>
+    /\ UNCHANGED <<written, floor, deletions, obsolete, writes, restarts, stamp, past>>
 
 Raise(n, version) ==
     /\ floor' = [floor EXCEPT ![n] = version]
     /\ IF entry[n].by = Nobody /\ entry[n].version <= version
        THEN entry' = [entry EXCEPT ![n] = None] /\ written' = [written EXCEPT ![n] = 0]
        ELSE UNCHANGED <<entry, written>>
-    /\ UNCHANGED <<held, synced, deletions, buried, obsolete, writes, restarts>>
+    /\ UNCHANGED <<held, synced, deletions, buried, obsolete, writes, restarts, causality>>
 
 (* The tombstones of other keys raise the floor too. In the code, a tombstone stays for many periods. Here that means that
    the member has heard of the key by then. *)
 Purge(n) ==
-    /\ Deletes /\ synced[n] /\ floor[n] < Writes
-    /\ entry[n] # None
+    /\ synced[n] /\ floor[n] < Writes
+    /\ (Deletes /\ entry[n] # None) \/ (EarlyFloor /\ writes = 0)
     /\ Raise(n, floor[n] + 1)
 
 Adopt(n, m) ==
@@ -124,7 +160,8 @@ Restart(n) ==
     /\ floor' = [floor EXCEPT ![n] = 0]
     /\ buried' = [buried EXCEPT ![n] = 0]
     /\ obsolete' = {}
-    /\ UNCHANGED <<deletions, writes>>
+    /\ seen' = [seen EXCEPT ![n] = {}]
+    /\ UNCHANGED <<deletions, writes, stamp, past, undone>>
 
 Init ==
     /\ entry = [n \in Members |-> None]
@@ -135,6 +172,10 @@ Init ==
     /\ deletions = {}
     /\ buried = [n \in Members |-> 0]
     /\ obsolete = {}
+    /\ stamp = [w \in 1..Writes |-> 0]
+    /\ seen = [n \in Members |-> {}]
+    /\ past = [w \in 1..Writes |-> {}]
+    /\ undone = FALSE
     /\ writes = 0
     /\ restarts = 0
 
@@ -158,6 +199,9 @@ NewcomersWriteWins == IsSettled => \A n \in Members : entry[n].value \notin obso
 
 (* With ages, they settle on the last write of all, unless its process has ended. *)
 LastWriteWins == IsSettled => \A n \in Members : (writes > 0 /\ written[n] = writes) => entry[n].value = writes
+
+(* Whatever the clocks say, no member repeats its write to beat one that was made with knowledge of it. *)
+InformedWriteWins == ~undone
 
 (* A process never again has a version that it knew to be deleted, also after it has dropped the tombstone. *)
 DeletedStaysDeleted == \A n \in Members : IsLive(entry[n]) => entry[n].version > buried[n]
