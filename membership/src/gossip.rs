@@ -25,6 +25,7 @@ mod member;
 mod message;
 mod note;
 mod options;
+mod past;
 mod probing;
 mod spread;
 mod state;

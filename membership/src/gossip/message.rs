@@ -3,11 +3,13 @@
 use synod_transport::ids::{ClusterId, NodeId};
 use synod_transport::machine::Message;
 use synod_transport::net::Class;
+use synod_transport::time::Instant;
 use synod_transport::trace::Value;
 use synod_transport::wire::{Reader, WireError, Writer};
 
 use super::member::{Member, RANK_BYTES, Rank, State, decode_rank, encode_rank};
 use super::note::Note;
+use super::past::Dated;
 use super::value::Entry;
 
 /// The length of one line of a digest.
@@ -70,9 +72,9 @@ impl Packet {
         self.values.len() < Note::MAX_AGES
     }
 
-    pub(super) fn add_value(&mut self, entry: Entry, age_ns: u64) {
-        self.values.push(entry);
-        self.note.iter_mut().for_each(|note| note.ages_ns.push(age_ns));
+    pub(super) fn add_value(&mut self, value: &Dated, now: Instant) {
+        self.values.push(value.entry.clone());
+        self.note.iter_mut().for_each(|note| note.ages.push((value.written.age_ns(now), value.past)));
     }
 }
 

@@ -10,43 +10,46 @@ use synod_transport::ids::{Incarnation, NodeId};
 use synod_transport::wire::{Reader, WireError, Writer};
 
 use super::member::{MAX_METADATA, Member, State, Version};
+use super::past::Past;
 
 /// The length of the fields before the ages.
-const FIELDS_BYTES: usize = 8 + 8 + 8 + 1 + 16;
+const FIELDS_BYTES: usize = 8 + 24 + 8 + 1 + 16;
 
 /// Every digest, every answer to one and every message with values has a note. So a member that sends none runs an earlier release.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Note {
-    /// The version up to which the sender has dropped tombstones, and the least age of those.
+    /// The version up to which the sender has dropped tombstones, and the least age and the past of those.
     pub(super) floor: u64,
     pub(super) floor_age_ns: u64,
+    pub(super) floor_past: Past,
     /// A hash of the sender's values without the tombstones.
     pub(super) live_fingerprint: u64,
     /// A process of an earlier release that the sender has heard from.
     pub(super) earlier: Option<(NodeId, Incarnation)>,
-    /// The least age of each value in the message.
-    pub(super) ages_ns: Vec<u64>,
+    /// The least age in nanoseconds and the past of each value in the message.
+    pub(super) ages: Vec<(u64, Past)>,
 }
 
 impl Note {
     /// The most bytes that a note without ages adds to a message.
     pub(super) const BYTES: usize = 30 + FIELDS_BYTES;
-    pub(super) const AGE_BYTES: usize = 8;
+    /// The length of an age and its past.
+    pub(super) const AGE_BYTES: usize = 24;
     /// The most values in a message.
     pub(super) const MAX_AGES: usize = (MAX_METADATA - FIELDS_BYTES) / Self::AGE_BYTES;
 
     pub(super) fn to_member(&self) -> Member {
         let mut out = Writer::default();
         out.u64(self.floor);
-        out.u64(self.floor_age_ns);
+        encode_age((self.floor_age_ns, self.floor_past), &mut out);
         out.u64(self.live_fingerprint);
         out.bool(self.earlier.is_some());
         if let Some((id, incarnation)) = self.earlier {
             out.u64(id.get());
             out.u64(incarnation.get());
         }
-        for age in &self.ages_ns {
-            out.u64(*age);
+        for age in &self.ages {
+            encode_age(*age, &mut out);
         }
         carrier(out.take())
     }
@@ -58,13 +61,24 @@ impl Note {
     }
 
     fn decode(mut from: Reader, values: usize) -> Result<Self, WireError> {
-        let (floor, floor_age_ns, live_fingerprint) = (from.u64()?, from.u64()?, from.u64()?);
+        let (floor, (floor_age_ns, floor_past), live_fingerprint) =
+            (from.u64()?, decode_age(&mut from)?, from.u64()?);
         let has_earlier = from.bool("has an earlier release")?;
         let earlier = if has_earlier { Some((from.node()?, Incarnation::new(from.u64()?))) } else { None };
-        let ages_ns = (0..values).map(|_| from.u64()).collect::<Result<_, _>>()?;
+        let ages = (0..values).map(|_| decode_age(&mut from)).collect::<Result<_, _>>()?;
         from.finish()?;
-        Ok(Self { floor, floor_age_ns, live_fingerprint, earlier, ages_ns })
+        Ok(Self { floor, floor_age_ns, floor_past, live_fingerprint, earlier, ages })
     }
+}
+
+fn encode_age((age_ns, past): (u64, Past), out: &mut Writer) {
+    out.u64(age_ns);
+    out.u64(past.clock_ns);
+    out.u64(past.origins);
+}
+
+fn decode_age(from: &mut Reader) -> Result<(u64, Past), WireError> {
+    Ok((from.u64()?, Past { clock_ns: from.u64()?, origins: from.u64()? }))
 }
 
 fn carrier(metadata: Bytes) -> Member {

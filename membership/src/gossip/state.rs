@@ -13,8 +13,9 @@ use synod_transport::time::Instant;
 use super::member::{MAX_METADATA, Member, State, Version};
 use super::message::Packet;
 use super::options::Options;
+use super::past::Dated;
 use super::spread::Spread;
-use super::store::{Dated, Store};
+use super::store::Store;
 use super::table::{Change, Table};
 use super::value::Entry;
 use crate::detector::Accusations;
@@ -126,6 +127,8 @@ pub struct Gossip {
     pub(super) table: Table,
     /// The time of the current step.
     pub(super) now: Instant,
+    /// A reading of the driver's clock, and the time since 1970 at that moment.
+    pub(super) wall_clock: (Instant, Duration),
     pub(super) values: Store,
     pub(super) writes: Writes,
     /// The processes that run an earlier release, and whether this node has heard from them itself.
@@ -178,6 +181,7 @@ impl Gossip {
             phase: Phase::Running,
             table: Table::new(me, options.max_members),
             now: Instant::ZERO,
+            wall_clock: (Instant::ZERO, Duration::ZERO),
             values: Store::default(),
             writes: Writes::default(),
             earlier: BTreeMap::new(),
@@ -231,6 +235,12 @@ impl Gossip {
         if self.phase == Phase::Running {
             self.announce(|me| me.address = SocketAddr::new(address.ip(), address.port()));
         }
+    }
+
+    /// Tells this node the time since 1970 at `now`. Call this before each step, unless all nodes share one clock. It only orders writes
+    /// that haven't seen each other, so a wrong time can't block a key.
+    pub const fn set_wall_clock(&mut self, now: Instant, since_1970: Duration) {
+        self.wall_clock = (now, since_1970);
     }
 
     /// How often a message about something new is repeated, in a group of this size.

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use synod_transport::time::Instant;
 
 use super::member::mix;
+use super::past::{Dated, Moment, Past};
 use super::value::{Entry, MAX_KEYS};
 
 /// With more tombstones, a node drops old ones until half as many are left.
@@ -21,34 +22,12 @@ pub(super) const TOMBSTONES: usize = 1024;
 /// For how many periods a node keeps a tombstone at least, unless it has four times too many.
 pub(super) const TOMBSTONE_PERIODS: u32 = 60;
 
-/// A time on this node's monotonic clock in nanoseconds. It is negative for what happened before that clock began.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub(super) struct Moment(i128);
-
-impl Moment {
-    /// The latest time at which something of this age has happened. The message with the age has taken some time too.
-    pub(super) fn before(now: Instant, age_ns: u64) -> Self {
-        Self(i128::from(now.as_nanos()) - i128::from(age_ns))
-    }
-
-    /// An age that is true for other nodes too, although their clocks may be slower by a thousandth.
-    pub(super) fn age_ns(self, now: Instant) -> u64 {
-        let age = (i128::from(now.as_nanos()) - self.0).max(0);
-        u64::try_from(age - age / 1000).unwrap_or(u64::MAX)
-    }
-}
-
-/// An entry, and a time by which it had been written.
-#[derive(Clone, Debug)]
-pub(super) struct Dated {
-    pub(super) entry: Entry,
-    pub(super) written: Moment,
-}
-
 #[derive(Clone, Debug, Default)]
 pub(super) struct Store {
     /// Each entry, and when this node got it. Invariant: no tombstone is at or below `floor`.
     entries: BTreeMap<Bytes, (Dated, Instant)>,
+    /// For each key of `entries`, the writes that this node has seen, also those that have lost.
+    seen: BTreeMap<Bytes, Past>,
     tombstones: usize,
     live_fingerprint: u64,
     tombstones_fingerprint: u64,
@@ -57,6 +36,8 @@ pub(super) struct Store {
     floor: u64,
     /// All tombstones that were dropped had been written by this time.
     floor_written: Option<Moment>,
+    /// Those tombstones, and the writes that they had seen.
+    floor_past: Past,
 }
 
 impl Store {
@@ -92,8 +73,18 @@ impl Store {
         self.live_fingerprint
     }
 
-    pub(super) fn floor(&self) -> (u64, Moment) {
-        (self.floor, self.floor_written.unwrap_or_default())
+    pub(super) fn floor(&self) -> (u64, Moment, Past) {
+        (self.floor, self.floor_written.unwrap_or_default(), self.floor_past)
+    }
+
+    /// The writes of a key that this node has seen. An unknown key may have had a tombstone.
+    pub(super) fn seen(&self, key: &Bytes) -> Past {
+        self.seen.get(key).copied().unwrap_or(self.floor_past)
+    }
+
+    /// Remembers a write of a known key, whether it wins or not.
+    pub(super) fn see(&mut self, key: &Bytes, past: Past) {
+        self.seen.get_mut(key).into_iter().for_each(|seen| *seen = seen.union(past));
     }
 
     /// The version of a write that replaces this one.
@@ -115,6 +106,8 @@ impl Store {
     /// Stores an entry unless a newer one is known, and returns whether anything has changed.
     pub(super) fn merge(&mut self, now: Instant, new: Dated) -> bool {
         let entry = &new.entry;
+        self.see(&entry.key, new.past);
+        let seen = self.seen(&entry.key).union(new.past);
         if let Some((old, _)) = self.entries.get_mut(&entry.key).filter(|it| !entry.replaces(&it.0.entry)) {
             if old.entry == *entry {
                 old.written = old.written.min(new.written);
@@ -130,8 +123,12 @@ impl Store {
             self.hear_of_deletion(entry.version);
         } else {
             self.floor_written = self.floor_written.max(had_key.then_some(new.written));
+            if had_key {
+                self.floor_past = self.floor_past.union(seen);
+            }
             return had_key;
         }
+        self.seen.insert(entry.key.clone(), seen);
         self.entries.insert(entry.key.clone(), (new, now));
         true
     }
@@ -163,11 +160,18 @@ impl Store {
     }
 
     /// Takes over the floor of a node with the same live values. Returns the keys of the dropped tombstones.
-    pub(super) fn adopt_floor(&mut self, floor: u64, written: Moment, live_fingerprint: u64) -> Vec<Bytes> {
+    pub(super) fn adopt_floor(
+        &mut self,
+        floor: u64,
+        written: Moment,
+        past: Past,
+        live_fingerprint: u64,
+    ) -> Vec<Bytes> {
         if floor <= self.floor || live_fingerprint != self.live_fingerprint {
             return Vec::new();
         }
         self.floor_written = self.floor_written.max(Some(written));
+        self.floor_past = self.floor_past.union(past);
         self.raise_floor(floor)
     }
 
@@ -177,6 +181,7 @@ impl Store {
         let keys: Vec<Bytes> = dropped().map(|it| it.entry.key.clone()).collect();
         self.floor_written = self.floor_written.max(dropped().map(|it| it.written).max());
         for key in &keys {
+            self.floor_past = self.floor_past.union(self.seen(key));
             self.remove(key);
         }
         keys
@@ -184,6 +189,7 @@ impl Store {
 
     fn remove(&mut self, key: &Bytes) -> bool {
         let Some((Dated { entry, .. }, _)) = self.entries.remove(key) else { return false };
+        self.seen.remove(key);
         if entry.is_deleted() {
             self.tombstones -= 1;
             self.tombstones_fingerprint ^= entry.fingerprint();

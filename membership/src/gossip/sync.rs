@@ -23,8 +23,8 @@ use synod_transport::time::Instant;
 use super::member::Rank;
 use super::message::{Body, LINE_BYTES, Packet};
 use super::note::Note;
+use super::past::Dated;
 use super::state::{Gossip, Out};
-use super::store::Dated;
 use super::value::MAX_KEYS;
 
 /// The most that fits into a datagram over IPv4. It also keeps the number of news in a message within 16 bits.
@@ -181,7 +181,7 @@ impl Delta {
             self.left = 0;
         }
         let packet = self.with_room(value.entry.encoded_len() + Note::AGE_BYTES);
-        packet.add_value(value.entry.clone(), value.written.age_ns(now));
+        packet.add_value(value, now);
     }
 
     fn send(self, to: NodeId, effects: &mut Out) {

@@ -32,13 +32,14 @@ impl Gossip {
     }
 
     fn note(&self) -> Note {
-        let (floor, written) = self.values.floor();
+        let (floor, written, floor_past) = self.values.floor();
         Note {
             floor,
             floor_age_ns: written.age_ns(self.now),
+            floor_past,
             live_fingerprint: self.values.live_fingerprint(),
             earlier: self.earlier_witnessed(),
-            ages_ns: Vec::new(),
+            ages: Vec::new(),
         }
     }
 
@@ -84,7 +85,7 @@ impl Gossip {
             let fits = bytes <= room && packet.takes_value();
             if fits {
                 room -= bytes;
-                packet.add_value(value.entry.clone(), value.written.age_ns(now));
+                packet.add_value(value, now);
             }
             fits
         });

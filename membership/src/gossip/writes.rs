@@ -1,14 +1,13 @@
 //! Sets and deletes values, and merges those of others (`SwimValues.tla`).
 //!
 //! A write takes the version after the one that its node knows. A process that has just started or is cut off may not know the latest
-//! one, so its write would lose against an older one. Wall clocks can't decide that, so there are three rules:
+//! one, so its write would lose against an older one. Three rules prevent that:
 //!
 //! - A new process holds back its writes until it has heard the key's value, or has synced with another node. Nobody else has seen such a write,
 //!   so giving it a higher version never undoes a write that was made in response to it.
 //! - A value with this node's id that this process didn't write is from an earlier process, and therefore older. If it would win, the
 //!   node repeats its own write with a higher version.
-//! - Values travel with their age. If a value would replace this node's write although it is older, the node repeats the write too. A
-//!   delay only makes a value look younger, so it never causes a repetition.
+//! - If a value would replace this node's write although it is older, the node repeats the write too. The module `past` decides that.
 
 use core::time::Duration;
 
@@ -18,8 +17,9 @@ use synod_transport::time::Instant;
 
 use super::message::Body;
 use super::note::Note;
+use super::past::{Dated, Moment, Past};
 use super::state::{Gossip, News, Out};
-use super::store::{Dated, Moment, TOMBSTONE_PERIODS, TOMBSTONES};
+use super::store::{TOMBSTONE_PERIODS, TOMBSTONES};
 use super::value::{Entry, MAX_KEY, MAX_KEYS, MAX_VALUE};
 
 /// For how many periods after the first message a node waits for a sync. On a lossy network, a busy group may never look the same twice.
@@ -32,7 +32,8 @@ impl Gossip {
             return News::Rejected(reason);
         }
         let known = self.values.get(&entry.key).map(|it| it.entry.version);
-        let mut write = Dated { entry, written: Moment::before(self.now, 0) };
+        let past = self.next_past(&entry.key, if known.is_some() { 0 } else { Past::origin(&self.options) });
+        let mut write = Dated { entry, written: Moment::before(self.now, 0), past };
         if known.is_some() || self.writes.is_synced {
             let is_set = self.publish(write, known.unwrap_or(0));
             return if is_set { News::Done } else { News::Rejected("the key has no higher version") };
@@ -45,6 +46,13 @@ impl Gossip {
             oldest.map(|it| it.entry.key.clone()).and_then(|key| held.remove(&key));
         }
         News::Done
+    }
+
+    /// The past of a write that is made now.
+    fn next_past(&self, key: &Bytes, origins: u64) -> Past {
+        let (then, since_1970) = self.wall_clock;
+        let clock_ns = u64::try_from(since_1970.saturating_add(self.now.since(then)).as_nanos());
+        Past { clock_ns: clock_ns.unwrap_or(u64::MAX), origins }.after(self.values.seen(key))
     }
 
     /// Why there is no room for a write.
@@ -80,17 +88,29 @@ impl Gossip {
         effects: &mut Out,
     ) {
         let now = self.now;
-        self.values.hear_of_deletion(note.map_or(0, |it| it.floor));
-        let mut ages = note.into_iter().flat_map(|it| it.ages_ns.iter().copied());
-        let date = |entry| Dated { entry, written: Moment::before(now, ages.next().unwrap_or(0)) };
+        let floor = note.map_or(0, |it| it.floor);
+        self.values.hear_of_deletion(floor);
+        let mut ages = note.into_iter().flat_map(|it| it.ages.iter().copied());
+        let date = |entry| {
+            let (age_ns, past) = ages.next().unwrap_or_else(|| (0, self.guess_past(&entry)));
+            Dated { entry, written: Moment::before(now, age_ns), past }
+        };
         let mut values: Vec<Dated> = values.into_iter().map(date).collect();
         // Deletions make room for the new keys.
         values.sort_by_key(|it| !it.entry.is_deleted());
         let mut answers = Vec::new();
         for mut heard in values {
-            if self.values.is_purged(&heard.entry) && self.is_earlier(heard.entry.set_by) {
+            // The writer may have said goodbye already.
+            let is_from_earlier_writer = note.is_none() && from == heard.entry.set_by;
+            if self.values.is_purged(&heard.entry)
+                && (is_from_earlier_writer || self.is_earlier(heard.entry.set_by))
+            {
                 // That release knows no floor, so its new keys begin below it.
                 heard.entry.version = self.values.version_after(0);
+            }
+            if let Some(kept) = self.outlives_floor(&heard, floor) {
+                self.set_value(kept);
+                continue;
             }
             match self.tombstone_for(from, &heard.entry) {
                 Some(tombstone) => answers.push(tombstone),
@@ -99,7 +119,8 @@ impl Gossip {
         }
         if let Some(note) = note {
             let written = Moment::before(now, note.floor_age_ns);
-            let dropped = self.values.adopt_floor(note.floor, written, note.live_fingerprint);
+            let dropped =
+                self.values.adopt_floor(note.floor, written, note.floor_past, note.live_fingerprint);
             self.forget_keys(dropped);
         }
         if !answers.is_empty() {
@@ -107,10 +128,30 @@ impl Gossip {
         }
     }
 
+    /// An earlier release doesn't say what a write has seen, so it may have seen everything.
+    fn guess_past(&self, entry: &Entry) -> Past {
+        let known = self.values.get(&entry.key).filter(|it| !entry.replaces(&it.entry));
+        known.map_or_else(|| self.next_past(&entry.key, u64::MAX), |it| it.past)
+    }
+
+    /// A known value with a version above the sender's floor, if this tombstone only stands for that floor and the value is younger. Its
+    /// writer hadn't heard of the floor, and may be gone.
+    fn outlives_floor(&self, heard: &Dated, floor: u64) -> Option<Dated> {
+        let stands_for_floor = heard.entry.is_deleted() && heard.entry.version <= floor;
+        let known = self.values.get(&heard.entry.key).filter(|it| !it.entry.is_deleted())?;
+        let is_kept = stands_for_floor && heard.entry.replaces(&known.entry) && known.is_after(heard);
+        // A writer repeats its own write, and so remembers the new version.
+        let is_own = self.writes.latest.get(&heard.entry.key).is_some_and(|it| it.entry == known.entry);
+        let mut kept = (is_kept && !is_own).then(|| known.clone())?;
+        kept.entry.version = self.values.version_after(floor);
+        Some(kept)
+    }
+
     fn tombstone_for(&self, sender: NodeId, heard: &Entry) -> Option<Dated> {
         if self.values.is_purged(heard) {
             let entry = Entry { version: heard.version, ..Entry::tombstone(heard.key.clone()) };
-            return Some(Dated { entry, written: self.values.floor().1 });
+            let (_, written, past) = self.values.floor();
+            return Some(Dated { entry, written, past });
         }
         let known =
             self.values.get(&heard.key).filter(|it| it.entry.is_deleted() && it.entry.replaces(heard));
@@ -120,12 +161,14 @@ impl Gossip {
     /// Merges an entry from another node, unless a later write is known.
     fn learn_value(&mut self, heard: Dated, is_sync: bool, effects: &mut Out) {
         let (key, version) = (heard.entry.key.clone(), heard.entry.version);
-        if let Some(held) = self.writes.held.remove(&key) {
+        if let Some(mut held) = self.writes.held.remove(&key) {
+            held.past = held.past.after(heard.past);
             let after = version.max(held.entry.version - 1);
             self.publish(held, after);
         }
         let shown = self.values.get(&key).map(|it| it.entry.clone()).filter(|it| !it.is_deleted());
         if let Some(own) = self.write_to_repeat(&heard) {
+            self.values.see(&key, heard.past);
             let is_shown =
                 shown.map(|it| it.value) == (!own.entry.is_deleted()).then(|| own.entry.value.clone());
             if self.publish(own, version) && !is_shown {
@@ -152,7 +195,7 @@ impl Gossip {
         let own = self.writes.latest.get(&heard.entry.key)?;
         let known = &self.values.get(&heard.entry.key)?.entry;
         let is_own = heard.entry.set_by == self.options.id && !heard.entry.is_deleted();
-        let is_older = own.entry == *known && heard.written < own.written;
+        let is_older = own.entry == *known && own.is_after(heard);
         let wins = heard.entry.replaces(known) && heard.entry.version < u64::MAX;
         (wins && (is_own || is_older)).then(|| own.clone())
     }

@@ -3,20 +3,25 @@
 use core::ops::Range;
 use core::time::Duration;
 
-use synod_membership::gossip::{Command, MAX_KEYS, News};
+use synod_membership::gossip::{Change, Command, MAX_KEYS, News, State};
 use synod_transport::ids::NodeId;
 
-use super::group::Group;
+use super::group::{Group, Said};
 use super::restarts::{know, set};
 use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 6] = [
+pub(super) const RULES: [Rule; 11] = [
     ("writers that come and go are never refused", writers_come_and_go),
     ("a deletion right after a start removes the old value", a_newcomer_deletes),
     ("a deleted key doesn't come back after its tombstone is dropped", a_late_return),
     ("dropping tombstones loses no live key", nothing_else_is_lost),
     ("a burst of deletions delays new keys, but not for good", a_burst),
     ("a member of an earlier release keeps its values until it is upgraded", an_earlier_release),
+    ("a newcomer's key outlives its writer although it is below the floor", a_key_below_the_floor),
+    ("a suspended member doesn't bring back a key whose tombstone is dropped", a_suspended_holder),
+    ("a key that an earlier release sends with its goodbye is kept", a_visit_of_an_earlier_release),
+    ("an unknown key above the floor counts as live", a_key_above_the_floor),
+    ("owners that set their deleted key again have it after a partition", owners_set_again),
 ];
 
 fn add(group: &mut Group, id: u64, key: &str) -> Option<News> {
@@ -154,4 +159,106 @@ fn an_earlier_release() -> Result<(), String> {
     done(add(&mut group, 2, "one more"))?;
     group.run(5);
     have(&group, &[1, 2, 3], &["one more"])
+}
+
+/// Node 1 drops tombstones.
+fn raise_floor(group: &mut Group) -> Result<(), String> {
+    churn(group, 0..1030)?;
+    group.run(70);
+    Ok(())
+}
+
+/// Node 1 has met another node, because it would hold back its deletions otherwise.
+fn alone_with_a_floor() -> Result<Group, String> {
+    let mut group = Group::new(2);
+    group.crash(2);
+    raise_floor(&mut group)?;
+    Ok(group)
+}
+
+fn a_key_below_the_floor() -> Result<(), String> {
+    let mut group = alone_with_a_floor()?;
+    group.divide(&[1], &[2, 3]);
+    [2, 3].into_iter().for_each(|id| group.start(id, 11, |_| {}));
+    group.run(1);
+    done(add(&mut group, 3, "new"))?;
+    group.command(3, Command::Leave);
+    group.run(1);
+    group.crash(3);
+    have(&group, &[2], &["new"])?;
+    group.heal();
+    group.run(30);
+    have(&group, &[1, 2], &["new"])
+}
+
+/// The suspended node has written the key, or only holds it.
+fn a_suspended_holder() -> Result<(), String> {
+    for writer in [1, 2] {
+        let mut group = Group::new(2);
+        set(&mut group, writer, "old")?;
+        group.run(2);
+        group.suspend(2, |group| done(group.delete(1, "key")).and_then(|()| raise_floor(group)))?;
+        group.run(30);
+        have(&group, &[1, 2], &[])?;
+    }
+    Ok(())
+}
+
+fn a_visit_of_an_earlier_release() -> Result<(), String> {
+    let mut group = alone_with_a_floor()?;
+    // The node hears nothing of the floor, which that release would ignore.
+    group.earlier.insert(3);
+    group.cut(1, 3);
+    group.start(3, 10, |_| {});
+    group.tell(1, 3, &[Said { about: 1, incarnation: 10, change: 0, state: State::Alive }]);
+    done(add(&mut group, 3, "new"))?;
+    group.command(3, Command::Leave);
+    group.run(3);
+    have(&group, &[1], &["new"])
+}
+
+/// A limit: without the tombstone, node 1 can't tell the deleted key from one that only node 2 has ever known.
+fn a_key_above_the_floor() -> Result<(), String> {
+    let mut group = Group::new(2);
+    set(&mut group, 2, "old")?;
+    group.run(2);
+    group.divide(&[1], &[2]);
+    (0..2000).try_for_each(|_| set(&mut group, 2, "cut off"))?;
+    group.run(1);
+    done(group.delete(1, "key"))?;
+    raise_floor(&mut group)?;
+    group.heal();
+    group.run(60);
+    know(&group, &[1, 2], "cut off")?;
+    done(group.delete(1, "key"))?;
+    group.run(5);
+    have(&group, &[1, 2], &[])
+}
+
+/// The recipe in the README of `synod-gossip`. Node 3 really crashes.
+fn owners_set_again() -> Result<(), String> {
+    let follow_recipe = |group: &mut Group, seconds: u64| {
+        (0..seconds).try_for_each(|_| {
+            group.run(1);
+            core::mem::take(&mut group.news).into_iter().try_for_each(|(_, id, news)| match news {
+                News::Member(Change::Failed | Change::Left, it) => {
+                    done(group.delete(id, &it.id.get().to_string()))
+                }
+                News::Value(it) if it.is_deleted() && it.key == id.to_string() => {
+                    done(add(group, id, &id.to_string()))
+                }
+                _ => Ok(()),
+            })
+        })
+    };
+    let mut group = Group::new(3);
+    (1..=3).try_for_each(|id| done(add(&mut group, id, &id.to_string())))?;
+    follow_recipe(&mut group, 5)?;
+    group.crash(3);
+    group.divide(&[1], &[2]);
+    follow_recipe(&mut group, 90)?;
+    have(&group, &[1], &["1"])?;
+    group.heal();
+    follow_recipe(&mut group, 90)?;
+    have(&group, &[1, 2], &["1", "2"])
 }

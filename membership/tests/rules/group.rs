@@ -26,6 +26,10 @@ pub(crate) struct Said {
 pub(crate) struct Group {
     nodes: BTreeMap<u64, Gossip>,
     wake_at: BTreeMap<u64, Instant>,
+    /// How far the clock of a node is behind, for example because its host was suspended.
+    pub(crate) slept: BTreeMap<u64, Duration>,
+    /// Whether the nodes are told the true time.
+    pub(crate) has_wall_clocks: bool,
     time: Timeline<(u64, Input<'static, Packet, Command>)>,
     /// How many messages were sent.
     pub(crate) sent: u64,
@@ -103,6 +107,25 @@ impl Group {
         self.time.pending.retain(|_, (to, _)| *to != id);
     }
 
+    /// Suspends the host of a node for a while. Its clock stands still, and messages for it get lost.
+    pub(crate) fn suspend<T>(&mut self, id: u64, meanwhile: impl FnOnce(&mut Self) -> T) -> T {
+        let (node, since) = (self.nodes.remove_entry(&id), self.time.now);
+        self.wake_at.remove(&id);
+        let outcome = meanwhile(self);
+        self.nodes.extend(node);
+        *self.slept.entry(id).or_default() += self.time.now.since(since);
+        self.step(id, Input::Wake);
+        outcome
+    }
+
+    fn lag(&self, id: u64) -> Duration {
+        self.slept.get(&id).copied().unwrap_or_default()
+    }
+
+    fn clock(&self, id: u64) -> Instant {
+        Instant::ZERO.plus(self.time.now.since(Instant::ZERO.plus(self.lag(id))))
+    }
+
     pub(crate) fn run(&mut self, seconds: u64) {
         self.run_for(Duration::from_secs(seconds));
     }
@@ -124,10 +147,9 @@ impl Group {
 
     /// Deletes a key, and returns the answer.
     pub(crate) fn delete(&mut self, id: u64, key: &str) -> Option<News> {
-        let mut effects = Effects::default();
+        let (now, mut effects) = (self.clock(id), Effects::default());
         let node = self.nodes.get_mut(&id)?;
-        node.delete(self.time.now, Tag::new(1), key.to_owned().into(), &mut effects)
-            .expect("no broken invariant");
+        node.delete(now, Tag::new(1), key.to_owned().into(), &mut effects).expect("no broken invariant");
         self.carry_out(id, effects)
     }
 
@@ -197,14 +219,17 @@ impl Group {
 
     /// Gives a node an input, and returns its answer to a command.
     pub(crate) fn step(&mut self, id: u64, input: Input<'_, Packet, Command>) -> Option<News> {
+        let (now, mut effects) = (self.clock(id), Effects::default());
         let node = self.nodes.get_mut(&id)?;
-        let mut effects = Effects::default();
-        node.step(self.time.now, input, &mut effects).expect("no broken invariant");
+        if self.has_wall_clocks {
+            node.set_wall_clock(now, self.time.now.since(Instant::ZERO));
+        }
+        node.step(now, input, &mut effects).expect("no broken invariant");
         self.carry_out(id, effects)
     }
 
     fn carry_out(&mut self, id: u64, effects: Effects<Packet, News>) -> Option<News> {
-        self.wake_at.insert(id, effects.wake_at);
+        self.wake_at.insert(id, effects.wake_at.plus(self.lag(id)));
         for mut message in effects.send.into_iter().take(self.burst) {
             if self.earlier.contains(&id) {
                 message.message = without_note(&message.message);

@@ -4,13 +4,16 @@ use core::time::Duration;
 
 use synod_transport::ids::NodeId;
 
-use super::Rule;
 use super::group::Group;
 use super::restarts::{know, set};
+use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 2] = [
+pub(super) const RULES: [Rule; 5] = [
     ("a write wins although its node has synced only with another newcomer", two_newcomers),
     ("after a partition, the later write wins", a_partition),
+    ("a write beats one that it has seen, whatever the clocks say", a_suspended_writer),
+    ("the later write wins after a partition that lasts a hundred times their distance", a_long_partition),
+    ("wall clocks order the updates of a key in a partition", updates_in_a_partition),
 ];
 
 fn two_newcomers() -> Result<(), String> {
@@ -24,6 +27,8 @@ fn two_newcomers() -> Result<(), String> {
         group.crash(8);
         group.divide(&[old], &[2, 3]);
         for id in [2, 3] {
+            // By this clock, the old value is written in the future.
+            group.slept.insert(id, Duration::from_secs(25));
             group.start(id, 10, |options| options.seeds = [old, 2, 3].map(NodeId::new).into());
         }
         group.run_for(Duration::from_millis(10));
@@ -54,4 +59,59 @@ fn a_partition() -> Result<(), String> {
         group.know_the_same()?;
     }
     Ok(())
+}
+
+/// With a lag, the clock of the second writer is behind the first write too.
+fn a_suspended_writer() -> Result<(), String> {
+    for (lag, deletes) in [(0, false), (0, true), (100, false), (100, true)] {
+        let mut group = Group::new(3);
+        group.suspend(2, |group| group.run(lag));
+        group.run(30);
+        set(&mut group, 1, "old")?;
+        group.run(2);
+        know(&group, &[2, 3], "old")?;
+        group.suspend(1, |group| {
+            group.run(30);
+            set(group, 2, "new")?;
+            if deletes {
+                group.delete(2, "key");
+            }
+            group.run(90);
+            Ok::<(), String>(())
+        })?;
+        group.run(30);
+        group.know_the_same()?;
+        let value = group.node(1).values().next().map(|it| it.value.clone());
+        require(value == (!deletes).then(|| "new".into()), || format!("with a lag of {lag} s: {value:?}"))?;
+    }
+    Ok(())
+}
+
+fn a_long_partition() -> Result<(), String> {
+    let mut group = Group::new(2);
+    group.divide(&[1], &[2]);
+    (0..3).try_for_each(|_| set(&mut group, 2, "early"))?;
+    group.run(3);
+    set(&mut group, 1, "late")?;
+    group.run(300);
+    group.heal();
+    group.run(60);
+    know(&group, &[1, 2], "late")
+}
+
+/// The writes are closer together than a thousandth of their age, and the driver's clock of the later writer is behind.
+fn updates_in_a_partition() -> Result<(), String> {
+    let mut group = Group::new(2);
+    group.suspend(1, |group| group.run(10));
+    group.has_wall_clocks = true;
+    set(&mut group, 2, "first")?;
+    group.run(30);
+    group.divide(&[1], &[2]);
+    (0..3).try_for_each(|_| set(&mut group, 2, "early"))?;
+    group.run_for(Duration::from_millis(30));
+    set(&mut group, 1, "late")?;
+    group.run(300);
+    group.heal();
+    group.run(60);
+    know(&group, &[1, 2], "late")
 }

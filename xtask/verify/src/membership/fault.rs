@@ -165,11 +165,51 @@ synod_plant::faults! {
 
     /// Lets an older write with a higher version replace its own.
     IgnoreAges = "ignore-ages" breaks "a write wins although its node has synced only with another newcomer"
-        edit("gossip::writes::write_to_repeat", "heard.written < own.written", "false");
+        edit("gossip::past::is_after", "other.written < self.written", "false");
 
-    /// Answers a digest with values that look new.
+    /// Sends values that look new.
     SyncWithoutAges = "sync-without-ages" breaks "after a partition, the later write wins"
-        edit("gossip::sync::add_value", "value.written.age_ns(now)", "0");
+        edit("gossip::message::add_value", "value.written.age_ns(now)", "0");
+
+    /// Lets ages decide even against a write that has seen its own.
+    TrustAges = "trust-ages" breaks "a write beats one that it has seen, whatever the clocks say"
+        edit("gossip::past::is_after", "!other.past.may_contain(self.past)", "true");
+
+    /// Stamps a write with its own clock, although it has seen a later one.
+    StampByClock = "stamp-by-clock" breaks "a write beats one that it has seen, whatever the clocks say"
+        edit("gossip::past::after", "seen.clock_ns.saturating_add(1)", "0");
+
+    /// Leaves it to the wall clocks whether a newcomer's write can have been seen.
+    NoOrigins = "no-origins" breaks "a write wins although its node has synced only with another newcomer"
+        edit("gossip::writes::write", "Past::origin(&self.options)", "0");
+
+    /// Stamps writes with the driver's clock.
+    NoWallClock = "no-wall-clock" breaks "wall clocks order the updates of a key in a partition"
+        edit("gossip::writes::next_past", "self.wall_clock", "(synod_transport::time::Instant::ZERO, Duration::ZERO)");
+
+    /// Takes a tenth off each age.
+    ShrinkAges = "shrink-ages" breaks "the later write wins after a partition that lasts a hundred times their distance"
+        edit("gossip::past::age_ns", "age / 1000", "age / 10");
+
+    /// Accepts a tombstone for another member's value that is younger than the floor.
+    OnlyWritersRescue = "only-writers-rescue" breaks "a newcomer's key outlives its writer although it is below the floor"
+        edit("gossip::writes::outlives_floor", "known.is_after(heard)", "false");
+
+    /// Forgets what the dropped tombstones had seen.
+    FloorWithoutPast = "floor-without-past" breaks "a suspended member doesn't bring back a key whose tombstone is dropped"
+        edit("gossip::store::raise_floor", "self.floor_past.union(self.seen(key))", "self.floor_past");
+
+    /// Knows the release of a writer only while it is live.
+    OnlyLiveWriters = "only-live-writers" breaks "a key that an earlier release sends with its goodbye is kept"
+        edit("gossip::writes::learn_values", "note.is_none()", "false");
+
+    /// Takes every unknown key for a deleted one once it has a floor.
+    EndlessFloor = "endless-floor" breaks "an unknown key above the floor counts as live"
+        edit("gossip::store::is_purged", "entry.version <= self.floor", "true");
+
+    /// Reports only values, so an owner doesn't notice that its key was deleted.
+    UnwarnedOwner = "unwarned-owner" breaks "owners that set their deleted key again have it after a partition"
+        edit("gossip::writes::learn_value", "shown.is_some()", "false");
 
     /// Counts deleted keys against the limit.
     TombstonesTakeRoom = "tombstones-take-room" breaks "writers that come and go are never refused"
