@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use synod_membership::gossip::{Change, Command, Entry, Gossip, Member, News, Packet};
@@ -65,12 +66,29 @@ pub(crate) struct Connected {
     listen: Option<SocketAddr>,
     /// The real addresses of members on other hosts that announce a loopback address.
     found: BTreeMap<NodeId, SocketAddr>,
+    /// A simulation must not depend on the wall clock.
+    is_simulated: bool,
+}
+
+pub(crate) fn since_1970() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 impl Connected {
-    pub(crate) fn new(gossip: Gossip, peers: Box<dyn AddressBook>, listen: Option<SocketAddr>) -> Self {
-        let connected =
-            Self { gossip, peers, view: watch::Sender::default(), listen, found: BTreeMap::new() };
+    pub(crate) fn new(
+        gossip: Gossip,
+        peers: Box<dyn AddressBook>,
+        listen: Option<SocketAddr>,
+        is_simulated: bool,
+    ) -> Self {
+        let connected = Self {
+            gossip,
+            peers,
+            view: watch::Sender::default(),
+            listen,
+            found: BTreeMap::new(),
+            is_simulated,
+        };
         connected.show_own();
         connected
     }
@@ -165,6 +183,9 @@ impl Machine for Connected {
         input: Input<'_, Packet, Request>,
         effects: &mut Effects<Packet, News>,
     ) -> Result<(), Fatal> {
+        if !self.is_simulated {
+            self.gossip.set_wall_clock(now, since_1970());
+        }
         let is_command = matches!(input, Input::Command { .. });
         let before = effects.events.len();
         let is_wake = matches!(input, Input::Wake);

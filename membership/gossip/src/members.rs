@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_membership::gossip::{Command, Entry, Gossip, Member, News, Options};
@@ -14,12 +14,12 @@ use synod_transport::ids::{Incarnation, LogIndex, NodeId};
 use synod_transport::machine::Machine as _;
 use synod_transport::net::{Inbound, Transport};
 use synod_transport::store::MemLogStore;
-use synod_udp::{Mismatch, UdpOptions, UdpTransport, Unauthenticated};
+use synod_udp::{Mismatch, UdpOptions, UdpTransport};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 
 use crate::address::{listen_for_others, reachable, resolve_all};
-use crate::connected::{Connected, Request, View};
+use crate::connected::{Connected, Request, View, since_1970};
 use crate::error::{JoinError, MembersError};
 use crate::event::Event;
 use crate::options::MemberOptions;
@@ -83,18 +83,18 @@ impl Members {
         let listen = resolve(&options.listen).await?;
         let mut seeds = Seeds::look_up(split_addresses(&options.seeds), listen).await;
         let records = seeds.records();
-        let allows_others =
-            options.keys.is_some() || options.unauthenticated == Unauthenticated::AcceptTheRisk;
-        let listen =
-            if allows_others { listen_for_others(&options.listen, listen, &records) } else { listen };
+        let listen = if options.keys.is_some() {
+            listen_for_others(&options.listen, listen, &records)
+        } else {
+            listen
+        };
         let mut udp = UdpOptions::new(options.cluster_id(), id, listen);
         udp.keys = options.keys.clone();
         udp.unauthenticated = options.unauthenticated;
         let mut network = UdpTransport::bind(udp).await?;
         let address = reachable(options.advertise.unwrap_or(network.local_addr()), &records);
 
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let incarnation = Incarnation::new(u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX));
+        let incarnation = Incarnation::new(u64::try_from(since_1970().as_millis()).unwrap_or(u64::MAX));
         let mut gossip = Options::new(id, incarnation, address);
         gossip.cluster = options.cluster_id();
         gossip.seeds = seeds.aliases();
@@ -107,7 +107,7 @@ impl Members {
             return Err(error.into());
         }
         let listen = options.advertise.is_none().then(|| network.local_addr());
-        let machine = Connected::new(Gossip::new(gossip), Box::new(peers.clone()), listen);
+        let machine = Connected::new(Gossip::new(gossip), Box::new(peers.clone()), listen, false);
         let mut members = Self::run(machine, address, network, seeds.follow(peers), false);
         members.mismatches = Some(mismatches);
         members.wait_for_others(options.period).await;
@@ -178,8 +178,11 @@ impl Members {
 
     /// Sets a small value that all members will know. It stays until somebody [deletes](Self::delete) it, also after this instance has ended.
     ///
-    /// The later of two writes wins, also right after a start or across a partition, if its instance still runs when the two meet. Otherwise,
-    /// or if they are closer together than a message takes, one of them wins everywhere.
+    /// Wrong clocks and suspended hosts don't make a write lose against one that its instance has seen. Of two other writes, after a
+    /// start or in a partition, the later one wins if its instance still runs when they meet and the clocks can tell them apart. For that,
+    /// the time between them must exceed the difference of the wall clocks. If they go back to different first writes of the key, it must
+    /// instead exceed the messages' delay plus 0.1 % of the older write's age for each member that passed it on. Otherwise one of
+    /// them wins everywhere.
     ///
     /// # Errors
     /// When the key is longer than 64 bytes or the value than 512, when there are already 256 keys, or this instance has stopped.
@@ -253,7 +256,7 @@ pub fn run_on_tcp(
     // The system's routes say nothing about a simulated network.
     let listen = Some(network.local_addr()).filter(|it| !(is_inline && it.ip().is_unspecified()));
     let address = gossip.address;
-    let machine = Connected::new(Gossip::new(gossip), Box::new(peers.clone()), listen);
+    let machine = Connected::new(Gossip::new(gossip), Box::new(peers.clone()), listen, is_inline);
     Members::run(machine, address, network, async move { peers.closed().await }, is_inline)
 }
 

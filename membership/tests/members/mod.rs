@@ -85,3 +85,17 @@ async fn a_deleted_key_makes_room_for_another_one() {
     event(&mut two, |it| *it == Event::Deleted("7".into())).await;
     assert_eq!((one.value(b"7"), two.value(b"7"), one.values().len()), (None, None, 256));
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn without_keys_a_name_for_loopback_stays_on_loopback() {
+    // A listener on all addresses would collide with this socket.
+    let neighbour = UdpSocket::bind("127.65.0.2:0").unwrap();
+    let port = neighbour.local_addr().unwrap().port();
+    let mut options = options(1, &[]);
+    // Only the system's resolver turns this name into 127.0.1.1.
+    options.listen = format!("0x7f.0.1.0x1:{port}");
+    options.unauthenticated = synod_gossip::Unauthenticated::AcceptTheRisk;
+    let members = Members::start(options).await.unwrap();
+    assert_eq!(members.address(), ([127, 0, 1, 1], port).into());
+}
