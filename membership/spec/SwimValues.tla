@@ -7,8 +7,9 @@
    - A member that hears a value of its own earlier process repeats its latest write with a higher version.
    - So does a member whose write would be replaced by one that is known to be older. Values travel with their age.
 
-   Clocks can be wrong, so each write also has a stamp that is higher than those of all writes that its member has seen.
-   A member never takes a write that has seen its own for an older one.
+   A clock can stand still, so each write also has a logical past: its stamp, which is the version that it had at first, and its
+   origins, the writes among those that it has seen that created the key. A write that may have seen another one counts as the
+   later one. Ages decide only if neither can have seen the other.
 
    A deletion is a write that leaves a tombstone. A member may drop its tombstones up to a version, its floor. From then on it
    answers a value at or below the floor with a tombstone, unless it has that key. It takes over the floor of another member
@@ -19,13 +20,15 @@
 
    - `Write`: `Gossip::write`
    - `Hear`: `Gossip::learn_value` and `Gossip::release_if_synced`
+   - `MayHaveSeen`: `Past::may_have_seen`
    - `IsOlder`: `Dated::is_after`
    - `IsRescued`: `Gossip::outlives_floor`
    - `Purge`: `Store::purge`
    - `Adopt`: `Store::adopt_floor`
 
    Differences from the code: a sync is one step and never times out, and there are no members' states. Clocks are either
-   exact or arbitrary. The stamp is only the clock of `Past`, without its origins. *)
+   exact, also during a suspension, or in reverse order. The origins are a set, not a Bloom filter. In models with deletions or a floor,
+   ages decide everything, as they do in the code against a dropped tombstone. *)
 EXTENDS Naturals
 
 CONSTANTS
@@ -47,9 +50,9 @@ VARIABLES
     deletions,      \* The writes that are deletions.
     buried,         \* The highest version of a tombstone that the process has had.
     obsolete,       \* Values that all others had when a process that hadn't synced wrote a new one.
-    stamp,          \* With wrong clocks, the stamp of each write.
-    seen,           \* With wrong clocks, the writes that each process has seen, directly or through others.
-    past,           \* With wrong clocks, the writes that each write had seen.
+    stamp,          \* The first version of each write.
+    seen,           \* The writes that each process has seen, directly or through others.
+    past,           \* The writes that each write had seen.
     undone,         \* Whether a write was repeated to beat one that had seen it.
     writes, restarts
 
@@ -75,18 +78,22 @@ Put(n, e) ==
     /\ entry' = [entry EXCEPT ![n] = IF e.by = Nobody /\ e.version <= floor[n] THEN None ELSE e]
     /\ buried' = [buried EXCEPT ![n] = IF e.by = Nobody THEN Max(@, e.version) ELSE @]
 
-Stamp(n) ==
-    IF ~WrongClocks THEN UNCHANGED causality
-    ELSE /\ \E time \in 1..Writes :
-                /\ Fault = "stamp-by-clock" \/ \A w \in seen[n] : time > stamp[w]
-                /\ stamp' = [stamp EXCEPT ![writes + 1] = time]
-         /\ past' = [past EXCEPT ![writes + 1] = seen[n]]
-         /\ seen' = [seen EXCEPT ![n] = @ \cup {writes + 1}]
+HasPasts == HasAges /\ ~Deletes /\ ~EarlyFloor
+
+(* Member n gives write w its first version, and has seen these writes. *)
+Stamp(n, w, before) ==
+    IF ~HasPasts THEN UNCHANGED causality
+    ELSE /\ stamp' = [stamp EXCEPT ![w] = entry'[n].version]
+         /\ past' = [past EXCEPT ![w] = before]
+         /\ seen' = [seen EXCEPT ![n] = before \cup {w}]
          /\ UNCHANGED undone
 
-(* With wrong clocks, the worst happens: every age says that the other write is older. *)
-IsOlder(other, own) ==
-    IF WrongClocks THEN stamp[other] < stamp[own] \/ Fault = "trust-ages" ELSE other < own
+Origins(w) == IF Fault = "forget-origins" THEN {w} ELSE {first \in past[w] \cup {w} : past[first] = {}}
+
+MayHaveSeen(a, b) == HasPasts /\ Fault # "trust-ages" /\ stamp[a] > stamp[b] /\ Origins(b) \subseteq Origins(a)
+
+(* With wrong clocks, the worst happens: the ages put all writes in reverse order. *)
+IsOlder(other, own) == ~MayHaveSeen(other, own) /\ (MayHaveSeen(own, other) \/ IF WrongClocks THEN other > own ELSE other < own)
 
 Write(n, isDeletion) ==
     /\ writes < Writes
@@ -94,10 +101,9 @@ Write(n, isDeletion) ==
     /\ written' = [written EXCEPT ![n] = writes']
     /\ deletions' = IF isDeletion THEN deletions \cup {writes'} ELSE deletions
     /\ IF synced[n] \/ Fault = "write-at-once"
-       THEN Put(n, After(entry[n], n, writes', isDeletion)) /\ UNCHANGED held
-       ELSE held' = [held EXCEPT ![n] = TRUE] /\ UNCHANGED <<entry, buried>>
+       THEN Put(n, After(entry[n], n, writes', isDeletion)) /\ Stamp(n, writes', seen[n]) /\ UNCHANGED held
+       ELSE held' = [held EXCEPT ![n] = TRUE] /\ UNCHANGED <<entry, buried, causality>>
     /\ obsolete' = obsolete \cup {value \in 1..writes : ~synced[n] /\ \A m \in Members \ {n} : entry[m].value = value}
-    /\ Stamp(n)
     /\ UNCHANGED <<synced, floor, restarts>>
 
 IsPurged(n, e) == IsLive(e) /\ entry[n] = None /\ e.version <= floor[n] /\ Fault # "no-floor"
@@ -120,15 +126,16 @@ Hear(n, m) ==
            is_own == heard.by = n /\ Fault # "believe-earlier-process"
            is_older == HasAges /\ entry[n].value = written[n] /\ IsOlder(heard.value, written[n]) /\ Fault # "ignore-ages"
            repeats == held[n] \/ (is_new /\ written[n] > 0 /\ (is_own \/ is_older))
+           news == IF HasPasts /\ heard # None THEN {heard.value} \cup past[heard.value] ELSE {}
        IN /\ Put(n, IF IsRescued(n, m) THEN [entry[n] EXCEPT !.version = floor[m] + 1]
                     ELSE IF repeats THEN After(newest, n, written[n], written[n] \in deletions) ELSE newest)
-          /\ IF WrongClocks /\ heard # None
-             THEN /\ seen' = [seen EXCEPT ![n] = @ \cup {heard.value} \cup past[heard.value]]
-                  /\ undone' = (undone \/ (repeats /\ written[n] \in past[heard.value]))
-             ELSE UNCHANGED <<seen, undone>>
+          /\ IF held[n] THEN Stamp(n, written[n], news)
+             ELSE /\ seen' = [seen EXCEPT ![n] = @ \cup news]
+                  /\ undone' = (undone \/ (HasPasts /\ repeats /\ written[n] \in past[heard.value]))
+                  /\ UNCHANGED <<stamp, past>>
     /\ held' = [held EXCEPT ![n] = FALSE]
     /\ synced' = [synced EXCEPT ![n] = TRUE]
-    /\ UNCHANGED <<written, floor, deletions, obsolete, writes, restarts, stamp, past>>
+    /\ UNCHANGED <<written, floor, deletions, obsolete, writes, restarts>>
 
 Raise(n, version) ==
     /\ floor' = [floor EXCEPT ![n] = version]
@@ -183,6 +190,10 @@ Next == \E n \in Members :
     \/ Write(n, FALSE) \/ (Deletes /\ Write(n, TRUE)) \/ Restart(n) \/ Purge(n)
     \/ \E m \in Members : Hear(n, m) \/ Adopt(n, m)
 
+(* Three concurrent writes can beat each other in a cycle, two by their ages and one by its version. Their members repeat them
+   until one hears the write that beats its own, which a model without fairness can put off for ever. *)
+FewRepeats == \A n \in Members : entry[n].version <= Writes + 2
+
 Spec == Init /\ [][Next]_vars
 
 ---------------------------------------------------------------------------------
@@ -197,8 +208,11 @@ OwnLaterWriteWins ==
    another new one, so without ages this holds only for two. *)
 NewcomersWriteWins == IsSettled => \A n \in Members : entry[n].value \notin obsolete
 
-(* With ages, they settle on the last write of all, unless its process has ended. *)
-LastWriteWins == IsSettled => \A n \in Members : (writes > 0 /\ written[n] = writes) => entry[n].value = writes
+(* With ages, they settle on the last write of all, unless its process has ended, or an update that goes back to the same origins
+   had a higher version. *)
+LastWriteWins ==
+    IsSettled => \A n \in Members : (writes > 0 /\ written[n] = writes) =>
+        entry[n].value = writes \/ \E w \in 1..writes : MayHaveSeen(w, writes)
 
 (* Whatever the clocks say, no member repeats its write to beat one that was made with knowledge of it. *)
 InformedWriteWins == ~undone
