@@ -13,8 +13,30 @@ mod rules;
 #[path = "../../xtask/kit/nodes/timeline.rs"]
 mod timeline;
 
+use rules::deletion::SLOW_RULES;
+
+/// Whether a rule sends so many values or messages that it belongs to the second tier.
+fn is_slow((name, _): &rules::Rule) -> bool {
+    let others = [
+        "a newcomer gets many values in datagrams",
+        "all nodes keep the same values if there are too many",
+        "f15: lost messages rarely make a node look dead",
+    ];
+    others.contains(name) || SLOW_RULES.iter().any(|slow| slow.0 == *name)
+}
+
+fn check(rules: impl Iterator<Item = rules::Rule>) {
+    let broken: Vec<_> = rules.filter_map(|(name, rule)| Some((name, rule().err()?))).collect();
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
 #[test]
 fn every_rule_holds() {
-    let broken: Vec<_> = rules::rules().filter_map(|(name, rule)| Some((name, rule().err()?))).collect();
-    assert!(broken.is_empty(), "{broken:#?}");
+    check(rules::rules().filter(|rule| !is_slow(rule)));
+}
+
+#[synod_slow::slow]
+#[test]
+fn every_slow_rule_holds() {
+    check(rules::rules().filter(is_slow));
 }

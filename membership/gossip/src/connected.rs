@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use synod_membership::gossip::{Change, Command, Entry, Gossip, Member, News, Packet};
 use synod_transport::ids::NodeId;
 use synod_transport::machine::{Effects, Event, Fatal, Input, Machine};
-use synod_transport::time::Instant;
+use synod_transport::time::{Instant, System, TimeSource as _};
 use synod_transport::trace::Value;
 use tokio::sync::watch;
 
@@ -66,12 +65,10 @@ pub(crate) struct Connected {
     listen: Option<SocketAddr>,
     /// The real addresses of members on other hosts that announce a loopback address.
     found: BTreeMap<NodeId, SocketAddr>,
-    /// A simulation must not depend on the wall clock.
-    is_simulated: bool,
-}
-
-pub(crate) fn since_1970() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+    /// When this node started, on the system's clock that includes suspensions. A simulation has no such clock.
+    started: Option<Instant>,
+    /// The time of the first step, on the driver's clock.
+    first_step: Option<Instant>,
 }
 
 impl Connected {
@@ -87,7 +84,8 @@ impl Connected {
             view: watch::Sender::default(),
             listen,
             found: BTreeMap::new(),
-            is_simulated,
+            started: (!is_simulated).then(|| System.monotonic()),
+            first_step: None,
         };
         connected.show_own();
         connected
@@ -183,8 +181,9 @@ impl Machine for Connected {
         input: Input<'_, Packet, Request>,
         effects: &mut Effects<Packet, News>,
     ) -> Result<(), Fatal> {
-        if !self.is_simulated {
-            self.gossip.set_wall_clock(now, since_1970());
+        if let Some(started) = self.started {
+            let awake = now.since(*self.first_step.get_or_insert(now));
+            self.gossip.set_suspended(System.monotonic().since(started).saturating_sub(awake));
         }
         let is_command = matches!(input, Input::Command { .. });
         let before = effects.events.len();

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use synod_membership::gossip::{Command, Entry, Gossip, Member, News, Options};
@@ -19,7 +19,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 
 use crate::address::{listen_for_others, reachable, resolve_all};
-use crate::connected::{Connected, Request, View, since_1970};
+use crate::connected::{Connected, Request, View};
 use crate::error::{JoinError, MembersError};
 use crate::event::Event;
 use crate::options::MemberOptions;
@@ -94,7 +94,8 @@ impl Members {
         let mut network = UdpTransport::bind(udp).await?;
         let address = reachable(options.advertise.unwrap_or(network.local_addr()), &records);
 
-        let incarnation = Incarnation::new(u64::try_from(since_1970().as_millis()).unwrap_or(u64::MAX));
+        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let incarnation = Incarnation::new(u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX));
         let mut gossip = Options::new(id, incarnation, address);
         gossip.cluster = options.cluster_id();
         gossip.seeds = seeds.aliases();
@@ -178,11 +179,9 @@ impl Members {
 
     /// Sets a small value that all members will know. It stays until somebody [deletes](Self::delete) it, also after this instance has ended.
     ///
-    /// Wrong clocks and suspended hosts don't make a write lose against one that its instance has seen. Of two other writes, after a
-    /// start or in a partition, the later one wins if its instance still runs when they meet and the clocks can tell them apart. For that,
-    /// the time between them must exceed the difference of the wall clocks. If they go back to different first writes of the key, it must
-    /// instead exceed the messages' delay plus 0.1 % of the older write's age for each member that passed it on. Otherwise one of
-    /// them wins everywhere.
+    /// A write beats those that its instance has seen. If two instances create the key without knowing of each other's write, after a start or
+    /// in a partition, the later write wins if its instance still runs when they meet. Of two concurrent updates of a key that both
+    /// knew, the one with the higher version wins. The README of `synod-membership` lists the limits.
     ///
     /// # Errors
     /// When the key is longer than 64 bytes or the value than 512, when there are already 256 keys, or this instance has stopped.

@@ -19,6 +19,9 @@ impl Gossip {
             let sender = self.table.get(from).filter(|it| it.id != self.options.id);
             self.earlier.extend(sender.map(|it| (from, (it.version.incarnation, true))));
         }
+        if self.earlier.is_empty() {
+            return;
+        }
         let table = &self.table;
         self.earlier.retain(|id, it| table.get(*id).is_some_and(|member| member.version.incarnation == it.0));
     }

@@ -13,15 +13,14 @@ use super::member::{MAX_METADATA, Member, State, Version};
 use super::past::Past;
 
 /// The length of the fields before the ages.
-const FIELDS_BYTES: usize = 8 + 24 + 8 + 1 + 16;
+const FIELDS_BYTES: usize = 8 + 8 + 8 + 1 + 16;
 
 /// Every digest, every answer to one and every message with values has a note. So a member that sends none runs an earlier release.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Note {
-    /// The version up to which the sender has dropped tombstones, and the least age and the past of those.
+    /// The version up to which the sender has dropped tombstones, and the least age of those.
     pub(super) floor: u64,
     pub(super) floor_age_ns: u64,
-    pub(super) floor_past: Past,
     /// A hash of the sender's values without the tombstones.
     pub(super) live_fingerprint: u64,
     /// A process of an earlier release that the sender has heard from.
@@ -41,7 +40,7 @@ impl Note {
     pub(super) fn to_member(&self) -> Member {
         let mut out = Writer::default();
         out.u64(self.floor);
-        encode_age((self.floor_age_ns, self.floor_past), &mut out);
+        out.u64(self.floor_age_ns);
         out.u64(self.live_fingerprint);
         out.bool(self.earlier.is_some());
         if let Some((id, incarnation)) = self.earlier {
@@ -61,24 +60,23 @@ impl Note {
     }
 
     fn decode(mut from: Reader, values: usize) -> Result<Self, WireError> {
-        let (floor, (floor_age_ns, floor_past), live_fingerprint) =
-            (from.u64()?, decode_age(&mut from)?, from.u64()?);
+        let (floor, floor_age_ns, live_fingerprint) = (from.u64()?, from.u64()?, from.u64()?);
         let has_earlier = from.bool("has an earlier release")?;
         let earlier = if has_earlier { Some((from.node()?, Incarnation::new(from.u64()?))) } else { None };
         let ages = (0..values).map(|_| decode_age(&mut from)).collect::<Result<_, _>>()?;
         from.finish()?;
-        Ok(Self { floor, floor_age_ns, floor_past, live_fingerprint, earlier, ages })
+        Ok(Self { floor, floor_age_ns, live_fingerprint, earlier, ages })
     }
 }
 
 fn encode_age((age_ns, past): (u64, Past), out: &mut Writer) {
     out.u64(age_ns);
-    out.u64(past.clock_ns);
+    out.u64(past.version);
     out.u64(past.origins);
 }
 
 fn decode_age(from: &mut Reader) -> Result<(u64, Past), WireError> {
-    Ok((from.u64()?, Past { clock_ns: from.u64()?, origins: from.u64()? }))
+    Ok((from.u64()?, Past { version: from.u64()?, origins: from.u64()? }))
 }
 
 fn carrier(metadata: Bytes) -> Member {

@@ -1,8 +1,8 @@
 //! Tells which of two writes is the later one (`SwimValues.tla`).
 //!
-//! A clock can be wrong, and a monotonic one stands still while its host is suspended. So each write carries a summary of the writes of its
-//! key that its node had seen, and a write that may have seen another one never counts as the earlier one. Ages decide only if neither can
-//! have seen the other.
+//! A clock can stand still without knowing it, as in a paused virtual machine. So each write carries a logical summary of the writes of its
+//! key that its node had seen, and a write that may have seen another one counts as the later one. Ages decide only if neither can have
+//! seen the other.
 
 use synod_transport::time::Instant;
 
@@ -10,7 +10,7 @@ use super::member::mix;
 use super::options::Options;
 use super::value::Entry;
 
-/// A time on this node's monotonic clock in nanoseconds. It is negative for what happened before that clock began.
+/// A time on this node's clock for ages, in nanoseconds. It is negative for what happened before that clock began.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) struct Moment(i128);
 
@@ -27,33 +27,27 @@ impl Moment {
     }
 }
 
-/// A set of writes. It may seem to contain more than it does, but never less.
+/// What a write may have seen. It may seem to contain more than it does, but never less.
+///
+/// The default is the past of a dropped tombstone. It is unrelated to every other past, so ages decide.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Past {
-    /// A hybrid logical clock: the wall clock, unless a write that was seen has a later time.
-    pub(super) clock_ns: u64,
-    /// A Bloom filter of the processes that wrote the key without knowing it. It tells their writes apart whatever their clocks say.
+    /// A Lamport clock: the version that the write had before anybody repeated it. It is zero until the write is published.
+    pub(super) version: u64,
+    /// A Bloom filter of the writes that created the key, because their nodes didn't know it.
     pub(super) origins: u64,
 }
 
 impl Past {
-    /// The origin of the keys that this process takes for new.
-    pub(super) fn origin(options: &Options) -> u64 {
-        let hash = [options.id.get(), options.incarnation.get(), options.seed].into_iter().fold(0, mix);
+    /// The origin of the keys that this process creates. It changes with the floor, so a key whose tombstone was dropped begins anew.
+    pub(super) fn origin(options: &Options, floor: u64) -> u64 {
+        let hash =
+            [options.id.get(), options.incarnation.get(), options.seed, floor].into_iter().fold(0, mix);
         hash.to_le_bytes().into_iter().take(4).fold(0, |bits, byte| bits | 1 << (byte % 64))
     }
 
-    pub(super) fn union(self, other: Self) -> Self {
-        Self { clock_ns: self.clock_ns.max(other.clock_ns), origins: self.origins | other.origins }
-    }
-
-    /// The past of a write that has also seen these.
-    pub(super) fn after(self, seen: Self) -> Self {
-        self.union(Self { clock_ns: seen.clock_ns.saturating_add(1), ..seen })
-    }
-
-    fn may_contain(self, other: Self) -> bool {
-        self.union(other) == self
+    fn may_have_seen(self, other: Self) -> bool {
+        self.version > other.version && other.origins != 0 && other.origins & !self.origins == 0
     }
 }
 
@@ -68,7 +62,7 @@ pub(super) struct Dated {
 impl Dated {
     /// Whether this write is the later one. That is never so if the other one has seen it.
     pub(super) fn is_after(&self, other: &Self) -> bool {
-        !other.past.may_contain(self.past)
-            && (self.past.may_contain(other.past) || other.written < self.written)
+        !other.past.may_have_seen(self.past)
+            && (self.past.may_have_seen(other.past) || other.written < self.written)
     }
 }

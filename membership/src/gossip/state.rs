@@ -127,8 +127,8 @@ pub struct Gossip {
     pub(super) table: Table,
     /// The time of the current step.
     pub(super) now: Instant,
-    /// A reading of the driver's clock, and the time since 1970 at that moment.
-    pub(super) wall_clock: (Instant, Duration),
+    /// The time that the driver's clock has missed.
+    suspended: Duration,
     pub(super) values: Store,
     pub(super) writes: Writes,
     /// The processes that run an earlier release, and whether this node has heard from them itself.
@@ -181,7 +181,7 @@ impl Gossip {
             phase: Phase::Running,
             table: Table::new(me, options.max_members),
             now: Instant::ZERO,
-            wall_clock: (Instant::ZERO, Duration::ZERO),
+            suspended: Duration::ZERO,
             values: Store::default(),
             writes: Writes::default(),
             earlier: BTreeMap::new(),
@@ -237,10 +237,15 @@ impl Gossip {
         }
     }
 
-    /// Tells this node the time since 1970 at `now`. Call this before each step, unless all nodes share one clock. It only orders writes
-    /// that haven't seen each other, so a wrong time can't block a key.
-    pub const fn set_wall_clock(&mut self, now: Instant, since_1970: Duration) {
-        self.wall_clock = (now, since_1970);
+    /// Tells this node for how long its host has been suspended in total, so that the ages of values include that time. Call this before
+    /// each step if the clock that you pass to `step` stands still during a suspension. Timeouts aren't affected.
+    pub const fn set_suspended(&mut self, total: Duration) {
+        self.suspended = total;
+    }
+
+    /// The time of the current step on a clock that includes suspensions.
+    pub(super) fn age_clock(&self) -> Instant {
+        self.now.plus(self.suspended)
     }
 
     /// How often a message about something new is repeated, in a group of this size.

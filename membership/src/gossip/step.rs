@@ -115,7 +115,9 @@ impl Gossip {
         }
         self.notice_release(from, &packet);
         let Packet { fingerprint, body, values, note, .. } = packet;
-        self.learn_values(from, values, note.as_ref(), is_sync, effects);
+        if note.is_some() || !values.is_empty() {
+            self.learn_values(from, values, note.as_ref(), is_sync, effects);
+        }
         // A node that is one of its own seeds hears its own digest.
         let is_echo = from == self.options.id;
         if !is_echo {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use synod_transport::time::Instant;
 
 use super::member::mix;
-use super::past::{Dated, Moment, Past};
+use super::past::{Dated, Moment};
 use super::value::{Entry, MAX_KEYS};
 
 /// With more tombstones, a node drops old ones until half as many are left.
@@ -26,8 +26,8 @@ pub(super) const TOMBSTONE_PERIODS: u32 = 60;
 pub(super) struct Store {
     /// Each entry, and when this node got it. Invariant: no tombstone is at or below `floor`.
     entries: BTreeMap<Bytes, (Dated, Instant)>,
-    /// For each key of `entries`, the writes that this node has seen, also those that have lost.
-    seen: BTreeMap<Bytes, Past>,
+    /// For each key of `entries`, the origins of the writes that this node has seen, also of those that have lost.
+    seen: BTreeMap<Bytes, u64>,
     tombstones: usize,
     live_fingerprint: u64,
     tombstones_fingerprint: u64,
@@ -36,8 +36,6 @@ pub(super) struct Store {
     floor: u64,
     /// All tombstones that were dropped had been written by this time.
     floor_written: Option<Moment>,
-    /// Those tombstones, and the writes that they had seen.
-    floor_past: Past,
 }
 
 impl Store {
@@ -73,18 +71,18 @@ impl Store {
         self.live_fingerprint
     }
 
-    pub(super) fn floor(&self) -> (u64, Moment, Past) {
-        (self.floor, self.floor_written.unwrap_or_default(), self.floor_past)
+    pub(super) fn floor(&self) -> (u64, Moment) {
+        (self.floor, self.floor_written.unwrap_or_default())
     }
 
-    /// The writes of a key that this node has seen. An unknown key may have had a tombstone.
-    pub(super) fn seen(&self, key: &Bytes) -> Past {
-        self.seen.get(key).copied().unwrap_or(self.floor_past)
+    /// The origins of the writes of a key that this node has seen. An unknown key has none.
+    pub(super) fn seen(&self, key: &Bytes) -> u64 {
+        self.seen.get(key).copied().unwrap_or(0)
     }
 
-    /// Remembers a write of a known key, whether it wins or not.
-    pub(super) fn see(&mut self, key: &Bytes, past: Past) {
-        self.seen.get_mut(key).into_iter().for_each(|seen| *seen = seen.union(past));
+    /// Remembers the origins of a write of a known key, whether it wins or not.
+    pub(super) fn see(&mut self, key: &Bytes, origins: u64) {
+        self.seen.get_mut(key).into_iter().for_each(|seen| *seen |= origins);
     }
 
     /// The version of a write that replaces this one.
@@ -106,8 +104,8 @@ impl Store {
     /// Stores an entry unless a newer one is known, and returns whether anything has changed.
     pub(super) fn merge(&mut self, now: Instant, new: Dated) -> bool {
         let entry = &new.entry;
-        self.see(&entry.key, new.past);
-        let seen = self.seen(&entry.key).union(new.past);
+        self.see(&entry.key, new.past.origins);
+        let seen = self.seen(&entry.key) | new.past.origins;
         if let Some((old, _)) = self.entries.get_mut(&entry.key).filter(|it| !entry.replaces(&it.0.entry)) {
             if old.entry == *entry {
                 old.written = old.written.min(new.written);
@@ -123,9 +121,6 @@ impl Store {
             self.hear_of_deletion(entry.version);
         } else {
             self.floor_written = self.floor_written.max(had_key.then_some(new.written));
-            if had_key {
-                self.floor_past = self.floor_past.union(seen);
-            }
             return had_key;
         }
         self.seen.insert(entry.key.clone(), seen);
@@ -160,18 +155,11 @@ impl Store {
     }
 
     /// Takes over the floor of a node with the same live values. Returns the keys of the dropped tombstones.
-    pub(super) fn adopt_floor(
-        &mut self,
-        floor: u64,
-        written: Moment,
-        past: Past,
-        live_fingerprint: u64,
-    ) -> Vec<Bytes> {
+    pub(super) fn adopt_floor(&mut self, floor: u64, written: Moment, live_fingerprint: u64) -> Vec<Bytes> {
         if floor <= self.floor || live_fingerprint != self.live_fingerprint {
             return Vec::new();
         }
         self.floor_written = self.floor_written.max(Some(written));
-        self.floor_past = self.floor_past.union(past);
         self.raise_floor(floor)
     }
 
@@ -181,7 +169,6 @@ impl Store {
         let keys: Vec<Bytes> = dropped().map(|it| it.entry.key.clone()).collect();
         self.floor_written = self.floor_written.max(dropped().map(|it| it.written).max());
         for key in &keys {
-            self.floor_past = self.floor_past.union(self.seen(key));
             self.remove(key);
         }
         keys

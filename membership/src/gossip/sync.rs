@@ -95,7 +95,7 @@ impl Gossip {
         effects: &mut Out,
     ) {
         let mut delta = self.delta();
-        values.for_each(|value| delta.add_value(value, self.now));
+        values.for_each(|value| delta.add_value(value, self.age_clock()));
         delta.send(to, effects);
     }
 
@@ -121,7 +121,7 @@ impl Gossip {
             }
             for values in [live, tombstones] {
                 for value in values.iter().cycle().skip(first).take(values.len()) {
-                    delta.add_value(value, self.now);
+                    delta.add_value(value, self.age_clock());
                 }
             }
         }

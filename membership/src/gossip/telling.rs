@@ -32,11 +32,10 @@ impl Gossip {
     }
 
     fn note(&self) -> Note {
-        let (floor, written, floor_past) = self.values.floor();
+        let (floor, written) = self.values.floor();
         Note {
             floor,
-            floor_age_ns: written.age_ns(self.now),
-            floor_past,
+            floor_age_ns: written.age_ns(self.age_clock()),
             live_fingerprint: self.values.live_fingerprint(),
             earlier: self.earlier_witnessed(),
             ages: Vec::new(),
@@ -78,7 +77,7 @@ impl Gossip {
             let Some(rest) = room.checked_sub(Note::BYTES) else { return };
             (room, packet.note) = (rest, Some(self.note()));
         }
-        let (values, now) = (&self.values, self.now);
+        let (values, now) = (&self.values, self.age_clock());
         self.value_news.send(most, |key| {
             let Some(value) = values.get(key) else { return true };
             let bytes = value.entry.encoded_len() + Note::AGE_BYTES;

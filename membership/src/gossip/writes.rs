@@ -32,8 +32,8 @@ impl Gossip {
             return News::Rejected(reason);
         }
         let known = self.values.get(&entry.key).map(|it| it.entry.version);
-        let past = self.next_past(&entry.key, if known.is_some() { 0 } else { Past::origin(&self.options) });
-        let mut write = Dated { entry, written: Moment::before(self.now, 0), past };
+        let past = Past { version: 0, origins: self.values.seen(&entry.key) };
+        let mut write = Dated { entry, written: Moment::before(self.age_clock(), 0), past };
         if known.is_some() || self.writes.is_synced {
             let is_set = self.publish(write, known.unwrap_or(0));
             return if is_set { News::Done } else { News::Rejected("the key has no higher version") };
@@ -46,13 +46,6 @@ impl Gossip {
             oldest.map(|it| it.entry.key.clone()).and_then(|key| held.remove(&key));
         }
         News::Done
-    }
-
-    /// The past of a write that is made now.
-    fn next_past(&self, key: &Bytes, origins: u64) -> Past {
-        let (then, since_1970) = self.wall_clock;
-        let clock_ns = u64::try_from(since_1970.saturating_add(self.now.since(then)).as_nanos());
-        Past { clock_ns: clock_ns.unwrap_or(u64::MAX), origins }.after(self.values.seen(key))
     }
 
     /// Why there is no room for a write.
@@ -87,7 +80,7 @@ impl Gossip {
         is_sync: bool,
         effects: &mut Out,
     ) {
-        let now = self.now;
+        let now = self.age_clock();
         let floor = note.map_or(0, |it| it.floor);
         self.values.hear_of_deletion(floor);
         let mut ages = note.into_iter().flat_map(|it| it.ages.iter().copied());
@@ -119,8 +112,7 @@ impl Gossip {
         }
         if let Some(note) = note {
             let written = Moment::before(now, note.floor_age_ns);
-            let dropped =
-                self.values.adopt_floor(note.floor, written, note.floor_past, note.live_fingerprint);
+            let dropped = self.values.adopt_floor(note.floor, written, note.live_fingerprint);
             self.forget_keys(dropped);
         }
         if !answers.is_empty() {
@@ -131,7 +123,7 @@ impl Gossip {
     /// An earlier release doesn't say what a write has seen, so it may have seen everything.
     fn guess_past(&self, entry: &Entry) -> Past {
         let known = self.values.get(&entry.key).filter(|it| !entry.replaces(&it.entry));
-        known.map_or_else(|| self.next_past(&entry.key, u64::MAX), |it| it.past)
+        known.map_or(Past { version: entry.version, origins: u64::MAX }, |it| it.past)
     }
 
     /// A known value with a version above the sender's floor, if this tombstone only stands for that floor and the value is younger. Its
@@ -150,8 +142,8 @@ impl Gossip {
     fn tombstone_for(&self, sender: NodeId, heard: &Entry) -> Option<Dated> {
         if self.values.is_purged(heard) {
             let entry = Entry { version: heard.version, ..Entry::tombstone(heard.key.clone()) };
-            let (_, written, past) = self.values.floor();
-            return Some(Dated { entry, written, past });
+            let (_, written) = self.values.floor();
+            return Some(Dated { entry, written, past: Past::default() });
         }
         let known =
             self.values.get(&heard.key).filter(|it| it.entry.is_deleted() && it.entry.replaces(heard));
@@ -162,13 +154,13 @@ impl Gossip {
     fn learn_value(&mut self, heard: Dated, is_sync: bool, effects: &mut Out) {
         let (key, version) = (heard.entry.key.clone(), heard.entry.version);
         if let Some(mut held) = self.writes.held.remove(&key) {
-            held.past = held.past.after(heard.past);
+            held.past.origins = heard.past.origins;
             let after = version.max(held.entry.version - 1);
             self.publish(held, after);
         }
         let shown = self.values.get(&key).map(|it| it.entry.clone()).filter(|it| !it.is_deleted());
         if let Some(own) = self.write_to_repeat(&heard) {
-            self.values.see(&key, heard.past);
+            self.values.see(&key, heard.past.origins);
             let is_shown =
                 shown.map(|it| it.value) == (!own.entry.is_deleted()).then(|| own.entry.value.clone());
             if self.publish(own, version) && !is_shown {
@@ -229,8 +221,16 @@ impl Gossip {
         self.forget_keys(dropped);
     }
 
+    /// Gives a write a version above `after`, and gossips it. A repeated write keeps its past.
     fn publish(&mut self, mut write: Dated, after: u64) -> bool {
         write.entry.version = self.values.version_after(after);
+        if write.past.version == 0 {
+            write.past.version = write.entry.version;
+        }
+        if write.past.origins == 0 {
+            let (floor, _) = self.values.floor();
+            write.past.origins = Past::origin(&self.options, floor);
+        }
         let is_set = self.set_value(write.clone());
         if is_set && self.values.get(&write.entry.key).is_some() {
             self.writes.latest.insert(write.entry.key.clone(), write);

@@ -10,9 +10,14 @@ use super::group::{Group, Said};
 use super::restarts::{know, set};
 use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 11] = [
-    ("writers that come and go are never refused", writers_come_and_go),
+pub(super) const RULES: [Rule; 2] = [
     ("a deletion right after a start removes the old value", a_newcomer_deletes),
+    ("owners that set their deleted key again have it after a partition", owners_set_again),
+];
+
+/// The rules that need hundreds or thousands of writes.
+pub(crate) const SLOW_RULES: [Rule; 11] = [
+    ("writers that come and go are never refused", writers_come_and_go),
     ("a deleted key doesn't come back after its tombstone is dropped", a_late_return),
     ("dropping tombstones loses no live key", nothing_else_is_lost),
     ("a burst of deletions delays new keys, but not for good", a_burst),
@@ -21,7 +26,8 @@ pub(super) const RULES: [Rule; 11] = [
     ("a suspended member doesn't bring back a key whose tombstone is dropped", a_suspended_holder),
     ("a key that an earlier release sends with its goodbye is kept", a_visit_of_an_earlier_release),
     ("an unknown key above the floor counts as live", a_key_above_the_floor),
-    ("owners that set their deleted key again have it after a partition", owners_set_again),
+    ("a newcomer's write wins in a group that has a floor", newcomers_and_a_floor),
+    ("ages decide against a key that was created again after its tombstone was dropped", a_key_created_again),
 ];
 
 fn add(group: &mut Group, id: u64, key: &str) -> Option<News> {
@@ -233,6 +239,57 @@ fn a_key_above_the_floor() -> Result<(), String> {
     done(group.delete(1, "key"))?;
     group.run(5);
     have(&group, &[1, 2], &[])
+}
+
+/// The dropped tombstones are from so many processes that their origins would fill a Bloom filter.
+fn newcomers_and_a_floor() -> Result<(), String> {
+    let mut group = Group::new(2);
+    group.crash(2);
+    group.cut(1, 3);
+    for writer in 0..130 {
+        group.start(3, 10 + writer, |_| {});
+        group.tell(1, 3, &[Said { about: 1, incarnation: 10, change: 0, state: State::Alive }]);
+        (0..8).try_for_each(|key| done(group.delete(3, &format!("{writer} {key}"))))?;
+        group.command(3, Command::Leave);
+        group.run(2);
+    }
+    group.run(70);
+    set(&mut group, 1, "old")?;
+    group.run(5);
+    group.divide(&[1], &[4, 5]);
+    for id in [4, 5] {
+        group.slept.insert(id, Duration::from_secs(25));
+        group.start(id, 10, |options| options.seeds = [1, 4, 5].map(NodeId::new).into());
+    }
+    group.run_for(Duration::from_millis(10));
+    set(&mut group, 4, "new")?;
+    group.run_for(Duration::from_millis(300));
+    group.heal();
+    group.run(60);
+    know(&group, &[1, 4, 5], "new")
+}
+
+/// The same process creates the key twice. Node 2 is suspended with an older update, whose version is below the floor or above the new one.
+fn a_key_created_again() -> Result<(), String> {
+    for updates in [1, 2500] {
+        let mut group = Group::new(2);
+        set(&mut group, 1, "first")?;
+        group.run(2);
+        group.divide(&[1], &[2]);
+        (0..updates).try_for_each(|_| set(&mut group, 2, "old"))?;
+        group.suspend(2, |group| {
+            group.run(1);
+            done(group.delete(1, "key"))?;
+            raise_floor(group)?;
+            set(group, 1, "again")?;
+            group.run(10);
+            Ok::<(), String>(())
+        })?;
+        group.heal();
+        group.run(60);
+        know(&group, &[1, 2], "again")?;
+    }
+    Ok(())
 }
 
 /// The recipe in the README of `synod-gossip`. Node 3 really crashes.

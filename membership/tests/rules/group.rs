@@ -28,8 +28,8 @@ pub(crate) struct Group {
     wake_at: BTreeMap<u64, Instant>,
     /// How far the clock of a node is behind, for example because its host was suspended.
     pub(crate) slept: BTreeMap<u64, Duration>,
-    /// Whether the nodes are told the true time.
-    pub(crate) has_wall_clocks: bool,
+    /// Whether nodes don't learn that they were suspended, as in a paused virtual machine.
+    pub(crate) hides_suspensions: bool,
     time: Timeline<(u64, Input<'static, Packet, Command>)>,
     /// How many messages were sent.
     pub(crate) sent: u64,
@@ -109,11 +109,14 @@ impl Group {
 
     /// Suspends the host of a node for a while. Its clock stands still, and messages for it get lost.
     pub(crate) fn suspend<T>(&mut self, id: u64, meanwhile: impl FnOnce(&mut Self) -> T) -> T {
-        let (node, since) = (self.nodes.remove_entry(&id), self.time.now);
+        let (mut node, since) = (self.nodes.remove_entry(&id), self.time.now);
         self.wake_at.remove(&id);
         let outcome = meanwhile(self);
-        self.nodes.extend(node);
         *self.slept.entry(id).or_default() += self.time.now.since(since);
+        if let Some((_, node)) = node.as_mut().filter(|_| !self.hides_suspensions) {
+            node.set_suspended(self.lag(id));
+        }
+        self.nodes.extend(node);
         self.step(id, Input::Wake);
         outcome
     }
@@ -221,9 +224,6 @@ impl Group {
     pub(crate) fn step(&mut self, id: u64, input: Input<'_, Packet, Command>) -> Option<News> {
         let (now, mut effects) = (self.clock(id), Effects::default());
         let node = self.nodes.get_mut(&id)?;
-        if self.has_wall_clocks {
-            node.set_wall_clock(now, self.time.now.since(Instant::ZERO));
-        }
         node.step(now, input, &mut effects).expect("no broken invariant");
         self.carry_out(id, effects)
     }

@@ -6,7 +6,7 @@
 mod autopilot;
 pub(crate) mod configuration;
 mod datagrams;
-mod deletion;
+pub(crate) mod deletion;
 mod gossip;
 pub(crate) mod group;
 mod ordering;
@@ -20,7 +20,7 @@ pub(crate) type Rule = (&'static str, fn() -> Result<(), String>);
 /// All rules.
 pub(crate) fn rules() -> impl Iterator<Item = Rule> {
     let gossip = gossip::RULES.into_iter().chain(restarts::RULES).chain(datagrams::RULES);
-    let gossip = gossip.chain(ordering::RULES).chain(deletion::RULES);
+    let gossip = gossip.chain(ordering::RULES).chain(deletion::RULES).chain(deletion::SLOW_RULES);
     gossip.chain(quorum::RULES).chain(configuration::RULES).chain(autopilot::RULES).chain(robustness::RULES)
 }
 

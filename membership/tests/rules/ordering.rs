@@ -1,4 +1,4 @@
-//! Of two writes that haven't seen each other, the later one wins.
+//! Which of two writes wins.
 
 use core::time::Duration;
 
@@ -8,12 +8,13 @@ use super::group::Group;
 use super::restarts::{know, set};
 use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 5] = [
+pub(super) const RULES: [Rule; 6] = [
     ("a write wins although its node has synced only with another newcomer", two_newcomers),
     ("after a partition, the later write wins", a_partition),
     ("a write beats one that it has seen, whatever the clocks say", a_suspended_writer),
     ("the later write wins after a partition that lasts a hundred times their distance", a_long_partition),
-    ("wall clocks order the updates of a key in a partition", updates_in_a_partition),
+    ("versions order the updates of a key in a partition, and ages break a tie", updates_in_a_partition),
+    ("a repeated write doesn't overtake one that has seen it", a_repeated_write),
 ];
 
 fn two_newcomers() -> Result<(), String> {
@@ -65,6 +66,7 @@ fn a_partition() -> Result<(), String> {
 fn a_suspended_writer() -> Result<(), String> {
     for (lag, deletes) in [(0, false), (0, true), (100, false), (100, true)] {
         let mut group = Group::new(3);
+        group.hides_suspensions = true;
         group.suspend(2, |group| group.run(lag));
         group.run(30);
         set(&mut group, 1, "old")?;
@@ -99,19 +101,37 @@ fn a_long_partition() -> Result<(), String> {
     know(&group, &[1, 2], "late")
 }
 
-/// The writes are closer together than a thousandth of their age, and the driver's clock of the later writer is behind.
 fn updates_in_a_partition() -> Result<(), String> {
-    let mut group = Group::new(2);
-    group.suspend(1, |group| group.run(10));
-    group.has_wall_clocks = true;
-    set(&mut group, 2, "first")?;
+    for (early_writes, winner) in [(3, "early"), (1, "late")] {
+        let mut group = Group::new(2);
+        set(&mut group, 2, "first")?;
+        group.run(2);
+        group.divide(&[1], &[2]);
+        (0..early_writes).try_for_each(|_| set(&mut group, 2, "early"))?;
+        group.run(1);
+        set(&mut group, 1, "late")?;
+        group.heal();
+        group.run(20);
+        know(&group, &[1, 2], winner)?;
+    }
+    Ok(())
+}
+
+/// Node 1 repeats its write to beat that of node 3, while node 2 is cut off and replaces it.
+fn a_repeated_write() -> Result<(), String> {
+    let mut group = Group::new(3);
+    group.divide(&[1, 2], &[3]);
+    (0..5).try_for_each(|_| set(&mut group, 3, "oldest"))?;
+    group.run(1);
+    set(&mut group, 1, "old")?;
+    group.run(2);
+    know(&group, &[2], "old")?;
+    group.heal();
+    group.divide(&[1, 3], &[2]);
+    set(&mut group, 2, "new")?;
     group.run(30);
-    group.divide(&[1], &[2]);
-    (0..3).try_for_each(|_| set(&mut group, 2, "early"))?;
-    group.run_for(Duration::from_millis(30));
-    set(&mut group, 1, "late")?;
-    group.run(300);
+    know(&group, &[1, 3], "old")?;
     group.heal();
     group.run(60);
-    know(&group, &[1, 2], "late")
+    know(&group, &[1, 2, 3], "new")
 }

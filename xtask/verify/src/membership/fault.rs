@@ -173,19 +173,34 @@ synod_plant::faults! {
 
     /// Lets ages decide even against a write that has seen its own.
     TrustAges = "trust-ages" breaks "a write beats one that it has seen, whatever the clocks say"
-        edit("gossip::past::is_after", "!other.past.may_contain(self.past)", "true");
+        edit("gossip::past::is_after", "!other.past.may_have_seen(self.past)", "true");
 
-    /// Stamps a write with its own clock, although it has seen a later one.
-    StampByClock = "stamp-by-clock" breaks "a write beats one that it has seen, whatever the clocks say"
-        edit("gossip::past::after", "seen.clock_ns.saturating_add(1)", "0");
+    /// Takes each of its writes for the first one of the key.
+    ForgetOrigins = "forget-origins" breaks "a write beats one that it has seen, whatever the clocks say"
+        edit("gossip::writes::write", "self.values.seen(&entry.key)", "0");
 
-    /// Leaves it to the wall clocks whether a newcomer's write can have been seen.
+    /// Believes that a write with a higher version has seen a newcomer's.
     NoOrigins = "no-origins" breaks "a write wins although its node has synced only with another newcomer"
-        edit("gossip::writes::write", "Past::origin(&self.options)", "0");
+        edit("gossip::past::may_have_seen", "other.origins & !self.origins == 0", "true");
 
-    /// Stamps writes with the driver's clock.
-    NoWallClock = "no-wall-clock" breaks "wall clocks order the updates of a key in a partition"
-        edit("gossip::writes::next_past", "self.wall_clock", "(synod_transport::time::Instant::ZERO, Duration::ZERO)");
+    /// Believes that two updates with the same version have seen each other.
+    TieBySender = "tie-by-sender" breaks "versions order the updates of a key in a partition, and ages break a tie"
+        edit("gossip::past::may_have_seen", "self.version > other.version", "self.version >= other.version");
+
+    /// Makes a repeated write look like a new one.
+    RepeatAsNew = "repeat-as-new" breaks "a repeated write doesn't overtake one that has seen it"
+        edit("gossip::writes::publish", "write.past.version == 0", "true");
+
+    /// Lets a new key inherit the origins of all dropped tombstones.
+    FloorFillsOrigins = "floor-fills-origins" breaks "a newcomer's write wins in a group that has a floor"
+        edit("gossip::writes::publish",
+            "Past::origin(&self.options, floor)",
+            "if floor > 0 { u64::MAX } else { Past::origin(&self.options, floor) }");
+
+    /// Creates a key again with the origin that it had before.
+    SameOriginAgain = "same-origin-again"
+        breaks "ages decide against a key that was created again after its tombstone was dropped"
+        edit("gossip::writes::publish", "self.values.floor()", "(0, self.values.floor().1)");
 
     /// Takes a tenth off each age.
     ShrinkAges = "shrink-ages" breaks "the later write wins after a partition that lasts a hundred times their distance"
@@ -195,9 +210,9 @@ synod_plant::faults! {
     OnlyWritersRescue = "only-writers-rescue" breaks "a newcomer's key outlives its writer although it is below the floor"
         edit("gossip::writes::outlives_floor", "known.is_after(heard)", "false");
 
-    /// Forgets what the dropped tombstones had seen.
-    FloorWithoutPast = "floor-without-past" breaks "a suspended member doesn't bring back a key whose tombstone is dropped"
-        edit("gossip::store::raise_floor", "self.floor_past.union(self.seen(key))", "self.floor_past");
+    /// Leaves the time of a suspension out of its ages.
+    AgesStandStill = "ages-stand-still" breaks "a suspended member doesn't bring back a key whose tombstone is dropped"
+        edit("gossip::state::age_clock", "self.now.plus(self.suspended)", "self.now");
 
     /// Knows the release of a writer only while it is live.
     OnlyLiveWriters = "only-live-writers" breaks "a key that an earlier release sends with its goodbye is kept"
