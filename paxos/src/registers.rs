@@ -291,7 +291,8 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         if is_first {
             (self.starts, self.start_write) = (self.starts.wrapping_add(1), Some(self.last_write));
         }
-        let hard_state = (is_first || cell.is_empty() || cell.key == VIEW).then(|| self.hard_state());
+        let has_state = is_first || out.write.as_ref().is_some_and(|write| write.hard_state.is_some());
+        let hard_state = (has_state || cell.is_empty() || cell.key == VIEW).then(|| self.hard_state());
         out.write = Some(Write { hard_state, ..Write::new(self.last_write) });
         out.cells.push(cell);
         self.last_write

@@ -424,6 +424,7 @@ fn a_node_that_starts_with_a_full_disk_holds_back_no_reads() {
 fn a_node_with_a_full_disk_writes_nothing_and_still_reads() {
     let mut cluster = Cluster::new();
     cluster.write(0, "a");
+    cluster.step(0, Input::Persisted(Receipt::attest(WriteId::new(u64::MAX))));
     cluster.nodes[0].set_disk_full(true);
     let before = cluster.cells[0].clone();
     cluster.write(1, "b");
