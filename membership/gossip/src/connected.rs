@@ -2,16 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use synod_membership::gossip::{Change, Command, Entry, Gossip, Member, News, Packet};
 use synod_transport::ids::NodeId;
 use synod_transport::machine::{Effects, Event, Fatal, Input, Machine};
-use synod_transport::time::{Instant, System, TimeSource as _};
+use synod_transport::time::Instant;
 use synod_transport::trace::Value;
 use tokio::sync::watch;
 
 use crate::address::{is_global, source_for};
+use crate::suspension::{Suspensions, uptime};
 
 /// What the application asks for.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -65,10 +67,8 @@ pub(crate) struct Connected {
     listen: Option<SocketAddr>,
     /// The real addresses of members on other hosts that announce a loopback address.
     found: BTreeMap<NodeId, SocketAddr>,
-    /// When this node started, on the system's clock that includes suspensions. A simulation has no such clock.
-    started: Option<Instant>,
-    /// The time of the first step, on the driver's clock.
-    first_step: Option<Instant>,
+    /// `None` in a simulation.
+    suspensions: Option<Suspensions>,
 }
 
 impl Connected {
@@ -84,8 +84,7 @@ impl Connected {
             view: watch::Sender::default(),
             listen,
             found: BTreeMap::new(),
-            started: (!is_simulated).then(|| System.monotonic()),
-            first_step: None,
+            suspensions: (!is_simulated).then(Suspensions::default),
         };
         connected.show_own();
         connected
@@ -181,9 +180,8 @@ impl Machine for Connected {
         input: Input<'_, Packet, Request>,
         effects: &mut Effects<Packet, News>,
     ) -> Result<(), Fatal> {
-        if let Some(started) = self.started {
-            let awake = now.since(*self.first_step.get_or_insert(now));
-            self.gossip.set_suspended(System.monotonic().since(started).saturating_sub(awake));
+        if let Some(suspensions) = &mut self.suspensions {
+            self.gossip.set_suspended(suspensions.total(now, SystemTime::now(), uptime));
         }
         let is_command = matches!(input, Input::Command { .. });
         let before = effects.events.len();

@@ -7,6 +7,7 @@ mod event;
 mod members;
 mod options;
 mod seeds;
+mod suspension;
 
 pub use error::{JoinError, MembersError};
 pub use event::Event;

@@ -1,6 +1,8 @@
 //! `synod-gossip` on real sockets. Its tests are here, which saves a test program.
 
 mod hosts;
+#[path = "../../gossip/src/suspension.rs"]
+mod suspension;
 
 use std::net::{TcpListener, UdpSocket};
 use std::time::Duration;
@@ -98,4 +100,19 @@ async fn without_keys_a_name_for_loopback_stays_on_loopback() {
     options.unauthenticated = synod_gossip::Unauthenticated::AcceptTheRisk;
     let members = Members::start(options).await.unwrap();
     assert_eq!(members.address(), ([127, 0, 1, 1], port).into());
+}
+
+#[test]
+fn a_suspension_counts_and_a_step_of_the_wall_clock_does_not() {
+    let mut suspensions = suspension::Suspensions::default();
+    let mut total = |driver: u64, wall, uptime| {
+        let now = synod_transport::time::Instant::from_millis(1000 * driver);
+        let wall = std::time::UNIX_EPOCH + Duration::from_secs(wall);
+        suspensions.total(now, wall, || Some(Duration::from_secs(uptime))).as_secs()
+    };
+    assert_eq!(
+        [total(0, 100, 50), total(1, 5000, 51), total(2, 5061, 112), total(3, 0, 113)],
+        [0, 0, 60, 60]
+    );
+    assert_eq!(suspension::uptime().is_some(), cfg!(target_os = "linux"));
 }
