@@ -70,7 +70,8 @@ async fn redis_needs_only_the_documented_commands() {
     assert!(matches!(&wrong, LockError::Unusable(why) if !why.contains("hunter2")), "{wrong}");
 }
 
-fn assert_names<T: std::fmt::Debug>(refused: Result<T, LockError>, remedy: &str) {
+fn assert_names<T>(refused: Result<T, LockError>, remedy: &str) {
+    let refused = refused.map(drop);
     assert!(
         matches!(&refused, Err(LockError::Unusable(why)) if why.contains(remedy)),
         "{remedy}: {refused:?}"

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
+use sqlx::error::DatabaseError;
 use sqlx::{AssertSqlSafe, Connection as _, Error, PgConnection, PgPool, Row as _};
 use tokio::sync::Mutex;
 
@@ -80,7 +81,7 @@ impl Session for Detached {
 
 fn failure(error: &Error) -> Failure {
     let why = describe("PostgreSQL", error);
-    match (error.as_database_error().and_then(|error| error.code()), error) {
+    match (error.as_database_error().and_then(DatabaseError::code), error) {
         (Some(code), _) => Failure::of_server(&code, why),
         (None, Error::Configuration(_) | Error::PoolClosed | Error::Tls(_)) => {
             LockError::Unusable(why).into()
