@@ -16,7 +16,7 @@ use xtask::cargo;
 #[derive(Parser, Debug)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
 struct Args {
-    /// The primitive. Without it, all are measured, except for `cluster`, `footprint`, `groups`, `large`, `locks` and `sqlite`.
+    /// The primitive. Without it, all are measured, except for `cluster`, `databases`, `footprint`, `groups`, `large`, `locks` and `sqlite`.
     name: Option<Name>,
     /// Also write each figure to this file, as a line of JSON.
     #[arg(long, value_name = "FILE")]
@@ -43,6 +43,8 @@ enum Name {
     Clock,
     /// Needs Linux, and downloads Debian's etcd 3.5 and protoc.
     Cluster,
+    /// Needs `redis-server`. Also measures PostgreSQL if `SYNOD_POSTGRES_URL` is set.
+    Databases,
     /// Needs Linux with user namespaces, `unshare` and `mount`.
     Footprint,
     /// Needs Linux.
@@ -80,6 +82,9 @@ impl Name {
             Self::Cluster => {
                 "Durable clusters: three processes of each system on the same disk, and values of 256 bytes. Server CPU is that of \
                  all\nthree. The open loop counts latency from the scheduled time."
+            }
+            Self::Databases => {
+                "Locks in a database on loopback. Redis has no persistence. With many names, each lock is new."
             }
             Self::Idgen => {
                 "Ids: CPU time per id of one thread, and ids per second of two threads that share one generator. A \
@@ -179,6 +184,10 @@ impl Name {
 /// In a run with this flag, the C library's allocator returns no memory to the system.
 const MEMORY_KEPT: &str = "--memory-kept";
 
+/// The package of `databases`, which is a workspace of its own.
+const RSLOCK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/rslock/Cargo.toml");
+const RSLOCK_TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/rslock");
+
 /// A program to run.
 struct Run<'a> {
     binary: String,
@@ -218,7 +227,13 @@ fn names(args: &Args) -> Vec<Name> {
     let is_default = |name: &Name| {
         !matches!(
             name,
-            Name::Cluster | Name::Footprint | Name::Groups | Name::Large | Name::Locks | Name::Sqlite
+            Name::Cluster
+                | Name::Databases
+                | Name::Footprint
+                | Name::Groups
+                | Name::Large
+                | Name::Locks
+                | Name::Sqlite
         )
     };
     let all = || Name::value_variants().iter().copied().filter(is_default).collect();
@@ -229,9 +244,14 @@ fn names(args: &Args) -> Vec<Name> {
 fn output(run: &Run<'_>) -> Result<(String, ExitStatus)> {
     let binary = &run.binary;
     let mut command = cargo();
+    let package: &[&str] = match &*run.features {
+        "databases" => &["--manifest-path", RSLOCK, "--target-dir", RSLOCK_TARGET],
+        features => &["--package", "synod-benches", "--features", features],
+    };
     command
-        .args(["run", "--quiet", "--profile", "bench", "--package", "synod-benches"])
-        .args(["--features", &run.features, "--bin", binary, "--"])
+        .args(["run", "--quiet", "--profile", "bench"])
+        .args(package)
+        .args(["--bin", binary, "--"])
         .args(&run.flags)
         .stderr(Stdio::inherit());
     if matches!(&*run.features, "cluster" | "locks") && std::env::var_os("PROTOC").is_none() {

@@ -1,0 +1,149 @@
+//! Locks in a database, next to rslock on the same Redis server. Prints each figure as a line of JSON.
+//!
+//! It starts `redis-server` on loopback. If `SYNOD_POSTGRES_URL` is set, it measures that server too, in the table `synod_bench_locks`.
+
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use rslock::LockManager;
+use synod::Locks;
+use synod::lock_store::{Postgres, Redis};
+use synod_kit::{Process, eventually, ports};
+use tokio::task::JoinSet;
+
+const TTL: Duration = Duration::from_secs(15);
+const AT_ONCE: u32 = 2000;
+
+enum Database {
+    Redis(String),
+    Postgres(String),
+}
+
+impl Database {
+    /// A client with a connection of its own. Trusting the clock only spares the wait in a new database.
+    async fn locks(&self) -> Result<Locks> {
+        let locks = match self {
+            Self::Redis(url) => Locks::on(Redis::connect(url).await?),
+            Self::Postgres(url) => {
+                Locks::on(Postgres::builder().table("synod_bench_locks").connect(url).await?)
+            }
+        };
+        Ok(locks.with_ttl(TTL).trust_server_clock())
+    }
+
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Redis(_) => "synod-lease in Redis",
+            Self::Postgres(_) => "synod-lease in PostgreSQL",
+        }
+    }
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let is_quick = std::env::args().any(|argument| argument == "--quick");
+    let (rounds, time) =
+        if is_quick { (50, Duration::from_millis(200)) } else { (5000, Duration::from_secs(5)) };
+    let address = ports::reserve()?;
+    let mut server = Command::new("redis-server");
+    server
+        .args(["--bind", "127.0.0.1", "--save", "", "--port", &address.port().to_string()])
+        .stdout(Stdio::null());
+    let _server = Process::spawn(&mut server).context("this benchmark needs `redis-server` in PATH")?;
+    eventually("Redis", || Ok(std::net::TcpStream::connect(address)?))?;
+    let url = format!("redis://{address}");
+    let rslock = LockManager::new(vec![url.as_str()]);
+    let postgres = std::env::var("SYNOD_POSTGRES_URL").ok().map(Database::Postgres);
+    for database in [Database::Redis(url)].into_iter().chain(postgres) {
+        let peer = matches!(database, Database::Redis(_)).then_some(&rslock);
+        for names in [1, rounds] {
+            // A task, as in a service. The thread of `main` would add a wake-up to each answer.
+            tokio::spawn(take_turns(database.name(), database.locks().await?, peer.cloned(), rounds, names))
+                .await??;
+        }
+        print("one lock, 200 waiters", database.name(), "", "grants", contend(&database, time).await?, "1/s");
+        print("2000 locks at once", database.name(), "", "time", at_once(&database).await?, "ms");
+    }
+    Ok(())
+}
+
+/// Locks and releases, with each implementation in turn.
+async fn take_turns(
+    name: &str,
+    ours: Locks,
+    peer: Option<LockManager>,
+    rounds: u32,
+    names: u32,
+) -> Result<()> {
+    let (mut our_times, mut peer_times) = (Vec::new(), Vec::new());
+    for round in 0..rounds {
+        let (lock, begun) = (format!("order/{}", round % names), Instant::now());
+        ours.try_lock(&lock).await?.release().await;
+        our_times.push(begun.elapsed());
+        if let Some(peer) = &peer {
+            let begun = Instant::now();
+            peer.unlock(&peer.lock(lock.as_str(), TTL).await?).await;
+            peer_times.push(begun.elapsed());
+        }
+    }
+    for (name, mut times) in [(name, our_times), ("rslock 0.10", peer_times)] {
+        times.sort();
+        if let Some(median) = times.get(times.len() / 2) {
+            print(
+                "lock and release",
+                name,
+                &format!("\"names\":{names}"),
+                "median",
+                median.as_secs_f64() * 1e6,
+                "µs",
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Grants per second of one lock, for four clients with 50 tasks each.
+async fn contend(database: &Database, time: Duration) -> Result<f64> {
+    let (grants, mut tasks, end) = (Arc::new(AtomicU32::new(0)), JoinSet::new(), Instant::now() + time);
+    for _ in 0..4 {
+        for locks in std::iter::repeat_n(database.locks().await?, 50) {
+            let grants = Arc::clone(&grants);
+            tasks.spawn(async move {
+                while Instant::now() < end {
+                    let count =
+                        async |_| grants.fetch_add(u32::from(Instant::now() < end), Ordering::Relaxed);
+                    locks.run("contended", count).await?;
+                }
+                anyhow::Ok(())
+            });
+        }
+    }
+    tasks.join_all().await.into_iter().collect::<Result<()>>()?;
+    Ok(f64::from(grants.load(Ordering::Relaxed)) / time.as_secs_f64())
+}
+
+/// The milliseconds until one client has all locks.
+async fn at_once(database: &Database) -> Result<f64> {
+    let (locks, begun) = (database.locks().await?, Instant::now());
+    let acquire =
+        |(number, locks): (u32, Locks)| async move { locks.try_lock(&format!("job/{number}")).await };
+    let held = JoinSet::from_iter((0..AT_ONCE).zip(std::iter::repeat(locks)).map(acquire)).join_all().await;
+    let elapsed = begun.elapsed();
+    let mut releases = JoinSet::new();
+    for lock in held {
+        let lock = lock?;
+        ensure!(!lock.left().is_zero(), "a lease was lost");
+        releases.spawn(lock.release());
+    }
+    releases.join_all().await;
+    Ok(elapsed.as_secs_f64() * 1e3)
+}
+
+fn print(bench: &str, implementation: &str, parameters: &str, metric: &str, value: f64, unit: &str) {
+    println!(
+        r#"{{"bench":"{bench}","implementation":"{implementation}","parameters":{{{parameters}}},"metric":"{metric}","value":{value},"unit":"{unit}"}}"#
+    );
+}
