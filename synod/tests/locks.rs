@@ -163,13 +163,12 @@ fn somebody_notices_work_that_blocks_the_runtime() {
         let locks = locks.on_overrun(move |name| alarm.send(name.to_owned()).unwrap());
         let _ids = locks.snowflakes("ids").await.unwrap();
         let done = locks.run("a", |held| async move {
-            let name = stuck.recv().unwrap();
+            assert_eq!(stuck.recv().unwrap(), "a");
             assert_eq!(stuck.recv_timeout(Duration::from_millis(600)).ok(), None, "ids need no alarm");
             assert!(held.check(Duration::ZERO).is_err());
-            name
         });
-        // The work has ended before anybody could stop it.
-        assert_eq!(done.await, Ok("a".to_owned()));
+        // The work has ended before anybody could stop it, but it may have overlapped the next holder.
+        assert_eq!(done.await, Err(LockError::Lost));
     });
 }
 
