@@ -14,6 +14,7 @@ mod files;
 #[path = "../../xtask/kit/nodes/journal.rs"]
 mod journal;
 mod lock_example;
+mod lock_runtimes;
 mod locks;
 #[path = "../../xtask/kit/nodes/log.rs"]
 mod log;

@@ -57,7 +57,7 @@ pub(crate) async fn clients_of_the_release_exclude_ours(kind: Kind) {
         assert_eq!(ask("try_lock"), "refused");
         // The other release gets the lock from the queue, but only once it is released.
         let holder = tokio::spawn(async move {
-            tokio::time::sleep(3 * TTL).await;
+            tokio::time::timeout(3 * TTL, lock.lost()).await.unwrap_err();
             lock.renew().await.unwrap();
             lock.release().await;
         });

@@ -1,6 +1,6 @@
 //! What administrators do to a database while it runs.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use synod::lock_store::Postgres;
 use synod::{LockError, Locks};
@@ -35,7 +35,8 @@ pub(crate) async fn tokens_grow_when_old_values_return(kind: Kind) {
         for next in [survivor.clone(), locks().await] {
             last = token(&locks().await).await.max(token(&locks().await).await);
             server.execute(sql, command).await;
-            tokio::time::sleep(RESTORE).await;
+            WAIT.until_async(async || UNIX_EPOCH.elapsed().unwrap() > Duration::from_micros(last) + RESTORE)
+                .await;
             assert!(token(&next).await > last, "{sql}");
         }
     }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use synod::{LockError, Locks};
-use tokio::time::{sleep, timeout};
+use synod::{Held, LockError, Locks};
+use tokio::time::{interval, timeout};
 
 use crate::server::{Kind, Server};
 
@@ -26,14 +26,15 @@ pub(crate) async fn a_cron_job_runs_again_after_a_crash(kind: Kind) {
     let (server, ttl) = (&Server::old(kind, &[]).await, Duration::from_secs(3));
     let job = async |name: &'static str, queues: bool, period: Duration| {
         let crashed = process(server, ttl, async move |locks| locks.lock(name).await.unwrap().token()).await;
+        let mut schedule = interval(period);
         for _ in 0..20 {
+            schedule.tick().await;
             let run = process(server, ttl, async move |locks| {
                 let lock = async { if queues { locks.lock(name).await } else { locks.try_lock(name).await } };
                 Some(timeout(ttl / 3, lock).await.ok()?.ok()?.token())
             });
-            match tokio::join!(run, sleep(period)).0 {
-                Some(token) => return assert!(token > crashed),
-                None => continue,
+            if let Some(token) = run.await {
+                return assert!(token > crashed);
             }
         }
         panic!("no run of {name:?} has got the lock");
@@ -47,6 +48,11 @@ pub(crate) async fn a_cron_job_runs_again_after_a_crash(kind: Kind) {
 
 pub(crate) async fn work_that_blocks_beyond_its_lease_is_lost(kind: Kind) {
     let (server, ttl) = (Server::old(kind, &[]).await, Duration::from_secs(1));
-    let blocks = async move |locks: Locks| locks.run("a", async |_| std::thread::sleep(ttl)).await;
+    let work = async |held: Held| {
+        while !held.left().is_zero() {
+            std::thread::park_timeout(held.left());
+        }
+    };
+    let blocks = async move |locks: Locks| locks.run("a", work).await;
     assert_eq!(process(&server, ttl, blocks).await, Err(LockError::Lost));
 }

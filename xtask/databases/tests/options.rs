@@ -5,10 +5,10 @@ use std::time::Duration;
 use sqlx::postgres::PgPoolOptions;
 use synod::lock_store::{Postgres, Redis, conformance};
 use synod::{LockError, Locks};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::crashes::process;
-use crate::judge::soon;
+use crate::judge::{WAIT, soon};
 use crate::proxy::Proxy;
 use crate::server::{Kind, Server};
 
@@ -31,7 +31,7 @@ pub(crate) async fn a_trusted_clock_spares_the_wait(kind: Kind) {
     let locks = locks.trust_server_clock();
     let exits = async |locks: Locks| locks.trust_server_clock().try_lock("a").await.unwrap().token();
     let dropped = process(&server, SHORT, exits).await;
-    sleep(SHORT).await;
+    WAIT.until_async(async || locks.holders("a").await.unwrap().is_empty()).await;
     let lock = locks.try_lock("a").await.unwrap();
     assert!(lock.token() > dropped);
     assert!(is_held(&kind.locks(server.address, LONG).await.trust_server_clock()).await);

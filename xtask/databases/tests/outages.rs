@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use synod::Locks;
 use synod::lock_store::{LockStore as _, Postgres};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{interval, timeout};
 
 use crate::judge::{WAIT, soon};
 use crate::proxy::Proxy;
@@ -42,10 +42,11 @@ async fn compete(server: &Server, stall: impl Future<Output = ()>) -> JoinSet<()
     let impatient = Postgres::connect(&server.kind.url(server.address)).await.unwrap();
     let read = impatient.read(1).await.unwrap();
     stall.await;
+    let mut schedule = interval(IMPATIENT);
     for _ in 0..50 {
+        schedule.tick().await;
         drop(timeout(IMPATIENT, impatient.compare_and_swap(1, &read, b"never decoded")).await);
         drop(timeout(IMPATIENT, impatient.read(1)).await);
-        sleep(IMPATIENT / 10).await;
     }
     instances
 }
