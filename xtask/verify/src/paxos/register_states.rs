@@ -50,7 +50,7 @@ fn deliver(node: &mut Registers, cell: &mut Cell, from: u64, message: Message) -
         *cell = written;
     }
     // The specification has one promise, whether it is in a cell or, for a forgotten register, in the hard state.
-    if let Some(state) = out.write.and_then(|write| write.hard_state) {
+    if let Some(state) = out.write.and_then(|write| write.hard_state).filter(|_| cell.is_empty()) {
         cell.head = HardState::new(&[&state.as_bytes()[..8], &[0; 16]].concat()).expect("24 bytes");
     }
     let stored = Receipt::attest(WriteId::new(u64::MAX));
