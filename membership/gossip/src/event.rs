@@ -20,7 +20,7 @@ pub enum Event {
     /// Another process uses the id of this one, which has therefore stopped taking part. Start it again with another id. The two
     /// notice each other after several periods.
     Replaced,
-    /// So many events were waiting that this number of them was dropped. [`Members::list`] is up to date.
+    /// So many events were waiting that this number of them was dropped. [`Members::list`](crate::Members::list) is up to date.
     Missed(u64),
     /// Another member has deleted this key.
     Deleted(Bytes),
