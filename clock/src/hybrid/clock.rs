@@ -400,12 +400,13 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
     #[cold]
     #[inline(never)]
     fn advance_with_care(&self, mut wall: u64, floor: u64) -> Result<Timestamp<L>, HybridError> {
-        let least = self.least_stamp(&mut wall)?;
-        let mut last = self.state.last.load(Ordering::Relaxed);
+        let drawn = self.counters_while_young();
+        // Acquired and released, so that a stamp is drawn after the one that it replaces, and is greater.
+        let mut last = self.state.last.load(Ordering::Acquire);
         loop {
-            let next = least.max(last.max(floor).saturating_add(1));
+            let next = self.least_stamp(drawn, &mut wall)?.max(last.max(floor).saturating_add(1));
             self.check(wall, floor, next)?;
-            match self.state.last.compare_exchange_weak(last, next, Ordering::Relaxed, Ordering::Relaxed) {
+            match self.state.last.compare_exchange_weak(last, next, Ordering::Release, Ordering::Acquire) {
                 Ok(_) => {
                     if next & L::LOGICAL_MASK == 0 && next != wall {
                         self.counters.carried.count();

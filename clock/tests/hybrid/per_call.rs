@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 
 use synod_clock::hybrid::{
@@ -119,4 +120,43 @@ fn an_old_reading_is_no_step_back() {
     assert_eq!(stamps, [0, 1, 2].map(|logical| Timestamp::from_parts(1000, logical).unwrap()));
     let (_, interval) = clock(900).now_interval().unwrap();
     assert_eq!(interval.width(), Duration::from_millis(10_500));
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+struct ThirdSeconds;
+
+impl Resolution for ThirdSeconds {
+    const TICKS_PER_SECOND: u64 = 1;
+    const LOGICAL_BITS: u32 = 9;
+}
+
+/// A system clock at 1000 s. It runs a task when a call looks for jumps, which is just before that call stores its stamp.
+struct Interrupting(Mutex<Option<fn()>>);
+
+impl TimeSource for Interrupting {
+    fn wall(&self) -> Duration {
+        Duration::from_secs(1000)
+    }
+    fn monotonic(&self) -> Instant {
+        let task = self.0.lock().unwrap().take();
+        task.inspect(|task| task());
+        Instant::ZERO
+    }
+    fn is_system(&self) -> bool {
+        true
+    }
+}
+
+#[test]
+fn a_call_that_another_thread_overtakes_does_not_tie_with_a_new_clock() {
+    static WALL: Interrupting = Interrupting(Mutex::new(None));
+    static SHARED: LazyLock<HybridClock<&Interrupting, ThirdSeconds>> =
+        LazyLock::new(|| HybridClock::with_options(&WALL, Options::default()));
+    LazyLock::force(&SHARED);
+    *WALL.0.lock().unwrap() = Some(|| assert_eq!(SHARED.now().unwrap().logical(), 1));
+    let overtaken = SHARED.now().unwrap();
+    assert_eq!(overtaken.logical(), 2);
+    assert!(
+        HybridClock::<_, ThirdSeconds>::with_options(&WALL, Options::default()).now().unwrap() > overtaken
+    );
 }

@@ -14,7 +14,7 @@ use super::{Derived, HybridClock, HybridError, Ordering, Resolution, TimeSource}
 const LONGEST_LEAD: Duration = Duration::from_secs(10);
 
 /// The counters of one resolution. Each holds the last reading that was drawn from it.
-struct Drawn {
+pub(super) struct Drawn {
     /// Zero if the counters are free.
     resolution: AtomicU64,
     /// It stays ahead of the wall clock after a step back of up to [`LONGEST_LEAD`].
@@ -28,12 +28,17 @@ static DRAWN: [Drawn; 16] =
         16];
 
 impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
-    /// The least stamp for this reading, which is replaced if it was old. The stamp is within the clock's own limits, so other clocks never
-    /// make a call fail.
-    pub(super) fn least_stamp(&self, wall: &mut u64) -> Result<u64, HybridError> {
+    /// Counts a stamp against the clock's youth. Returns the counters to draw it from, unless that is over.
+    pub(super) fn counters_while_young(&self) -> Option<&'static Drawn> {
         let young =
             self.state.young.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
-        let Some(drawn) = young.ok().and_then(|_| counters::<L>()) else { return Ok(*wall) };
+        young.ok().and_then(|_| counters::<L>())
+    }
+
+    /// The least stamp for this reading, which is replaced if it was old. The stamp is within the clock's own limits, so other clocks never
+    /// make a call fail.
+    pub(super) fn least_stamp(&self, drawn: Option<&Drawn>, wall: &mut u64) -> Result<u64, HybridError> {
+        let Some(drawn) = drawn else { return Ok(*wall) };
         let longest = L::packed(LONGEST_LEAD) | L::LOGICAL_MASK;
         for (counter, most) in [(&drawn.ahead, longest), (&drawn.behind, longest.min(self.limits.lead))] {
             let stamp = self.draw(counter, most, wall)?;
