@@ -286,9 +286,11 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
         let (start, mut slot) = self.current();
         let (mut index, mut others) = (start, self.shared.spares.len());
         let mut stepped_back = false;
+        // The first slot's choice holds for the spare ones too.
+        let is_shared = self.shared.first.decide(from_clock);
         loop {
             let reading = Self::reading(now)?;
-            let (cursor, ceiling) = (slot.choose(from_clock), &self.shared.ceiling);
+            let (cursor, ceiling) = (slot.choose(is_shared), &self.shared.ceiling);
             let refusal = match slot.take(cursor, count, reading, stepped_back, &self.limits, ceiling) {
                 Ok(first) => {
                     self.switch(start, index);

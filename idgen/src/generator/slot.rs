@@ -165,14 +165,21 @@ impl<L: Layout> Slot<L> {
         }
     }
 
-    /// The cursor for a call. The first call decides for all: if its time isn't `from_clock`, the generator belongs to a
-    /// state machine or a simulation, whose ids must not depend on the rest of the process.
+    /// The cursor for a call, by [`decide`](Self::decide).
     pub(super) fn choose(&self, from_clock: bool) -> &Cursor {
-        self.chosen().unwrap_or_else(|| {
-            let wanted = if from_clock { REGISTERED } else { OWN };
-            let first = self.choice.compare_exchange(UNDECIDED, wanted, Ordering::Relaxed, Ordering::Relaxed);
-            self.registered.filter(|_| first.err().unwrap_or(wanted) == REGISTERED).unwrap_or(&self.own)
-        })
+        self.registered.filter(|_| self.decide(from_clock)).unwrap_or(&self.own)
+    }
+
+    /// Whether the registered cursor is in use. The first call decides for all: if its time isn't `from_clock`, the generator belongs to a
+    /// state machine or a simulation, whose ids must not depend on the rest of the process.
+    pub(super) fn decide(&self, from_clock: bool) -> bool {
+        if self.registered.is_none() {
+            return from_clock;
+        }
+        let wanted = if from_clock { REGISTERED } else { OWN };
+        let decide = |choice| (choice == UNDECIDED).then_some(wanted);
+        self.choice.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decide).err().unwrap_or(wanted)
+            == REGISTERED
     }
 
     #[inline]

@@ -105,6 +105,22 @@ fn a_spare_node_continues_after_the_ids_of_other_generators() {
 }
 
 #[test]
+fn a_spare_node_is_shared_even_if_a_given_time_spills_into_it() {
+    let generators = [122, 123].map(|number| {
+        let options = Options { backward: Backward::Spill, ..Options::default() };
+        let builder = Generator::<Twitter, ()>::builder(node(number)).options(options);
+        builder.spare(node(124), Position::ZERO).build(System).unwrap()
+    });
+    let earlier = System.wall() - HOUR;
+    let [first, second] = generators.map(|generator| {
+        generator.next().unwrap();
+        generator.try_next_at(earlier).unwrap()
+    });
+    assert_eq!([first.node(), second.node()], [node(124); 2]);
+    assert_ne!(first, second);
+}
+
+#[test]
 fn a_new_generator_treats_ids_ahead_of_the_clock_as_a_step_back() {
     let ahead = Position::at(System.wall() + HOUR);
     let builder = Generator::builder(node(130)).options(unlimited()).resume(ahead);
