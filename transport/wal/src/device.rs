@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::hash::{BuildHasher, Hasher};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use synod_transport::store::HardState;
 
@@ -21,6 +22,9 @@ pub(crate) const RESERVE: usize = 2 * RECORD_HEAD;
 
 /// The size of the segment in which a log continues after it has shrunk.
 pub(crate) const SMALL_SEGMENT: usize = 1 << 20;
+
+/// How often a log checks that its segment still exists. On recent kernels, reading a file's attributes makes its next write change metadata.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The file name of a segment.
 pub(crate) fn segment_name(sequence: u64) -> String {
@@ -54,6 +58,8 @@ pub(crate) struct Device {
     pub(crate) damaged: Vec<u64>,
     /// Whether the next group commit starts a small segment.
     pub(crate) shrinks: bool,
+    /// When the segment was last found to exist.
+    pub(crate) checked_at: Option<Instant>,
     pub(crate) space: SpaceWait,
 }
 
@@ -85,6 +91,7 @@ impl Device {
             segments,
             damaged,
             shrinks: false,
+            checked_at: None,
             space,
         })
     }
@@ -119,11 +126,24 @@ impl Device {
         self.zero_fill.prepare(&*self.handle, self.offset, bytes.len()).map_err(self.error("writing"))?;
         self.handle.write_at(bytes, self.offset as u64).map_err(self.error("writing"))?;
         self.handle.sync_data().map_err(self.error("syncing"))?;
+        self.check_exists().map_err(self.error("syncing"))?;
         self.offset += bytes.len();
         self.synced = self.head.start + self.offset as u64;
         self.checkpoint = after;
         self.write_mark()?;
         self.remove_segments_before(keep_from)
+    }
+
+    /// Writes to a deleted file succeed, but no later start finds them.
+    fn check_exists(&mut self) -> std::io::Result<()> {
+        if self.checked_at.is_some_and(|last| last.elapsed() < CHECK_INTERVAL) {
+            return Ok(());
+        }
+        self.checked_at = Some(Instant::now());
+        if self.handle.is_deleted(&self.dir.join(segment_name(self.head.sequence)))? {
+            return Err(std::io::Error::other("the file was deleted while the log was open"));
+        }
+        Ok(())
     }
 
     /// Records that everything so far is durable. The mark itself is not synced.

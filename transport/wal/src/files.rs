@@ -41,6 +41,10 @@ pub(crate) trait Handle: Send + Sync {
     fn first_write_is_slower(&self) -> bool {
         false
     }
+    /// Whether the file, which was opened at this path, has no name any more.
+    fn is_deleted(&self, _path: &Path) -> io::Result<bool> {
+        Ok(false)
+    }
 }
 
 /// What a name stands for. Links are not followed.
@@ -188,6 +192,11 @@ impl Drop for Lock {
 }
 
 impl Handle for File {
+    #[cfg(unix)]
+    fn is_deleted(&self, path: &Path) -> io::Result<bool> {
+        os::is_deleted(self, path)
+    }
+
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut done = 0;
         while let Some(rest) = buffer.get_mut(done..).filter(|rest| !rest.is_empty()) {

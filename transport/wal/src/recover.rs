@@ -373,6 +373,7 @@ pub(crate) fn open(
         segments: scan.segments.iter().map(|(head, _)| head.sequence).collect(),
         damaged: Vec::new(),
         shrinks: false,
+        checked_at: None,
         space: SpaceWait::default(),
     };
     if !scan.ends_with_mark && (scan.valid_end + RESERVE) as u64 <= head.size {

@@ -211,3 +211,13 @@ fn no_plain_log_is_created_where_a_node_keeps_its_data() {
     create_node(&own);
     assert_eq!(show(open(&own).read(..)), "1=a");
 }
+
+#[cfg(unix)]
+#[test]
+fn a_log_whose_files_were_deleted_stops() {
+    let (dir, log) = log_of(&[]);
+    fs::remove_dir_all(&dir).unwrap();
+    let _successor = open(&dir);
+    let refused = log.append("lost").unwrap_err().to_string();
+    assert!(refused.contains("was deleted"), "{refused}");
+}

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
 use rustix::fs::{FallocateFlags, FlockOperation, SeekFrom, fallocate, flock, seek};
@@ -14,6 +14,11 @@ pub(super) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result
 
 pub(super) fn write_all_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
     file.write_all_at(bytes, offset)
+}
+
+/// Some file systems in user space report no links for any file, so also for the one at `path`.
+pub(super) fn is_deleted(file: &File, path: &Path) -> io::Result<bool> {
+    Ok(file.metadata()?.nlink() == 0 && !path.metadata().is_ok_and(|named| named.nlink() == 0))
 }
 
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
