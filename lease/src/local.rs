@@ -199,7 +199,7 @@ impl<S: StateStore> Local<S> {
 
     /// Ends leases that weren't renewed, and grants locks to those that wait for them. Returns when to call this again.
     ///
-    /// The other functions do this too. Call it yourself if a lock must pass on while nobody calls them.
+    /// The other functions that take the time do this too. Call it yourself if a lock must pass on while nobody calls them.
     ///
     /// # Errors
     /// If the store fails. The next call continues.
@@ -220,7 +220,7 @@ impl<S: StateStore> Local<S> {
         Ok(self.grantor.next_poll(&self.table))
     }
 
-    /// Who holds what.
+    /// Who held what at the last call that took the time. Call [`poll`](Self::poll) first, to end the leases that have expired since.
     pub fn table(&self) -> &Table {
         &self.table
     }

@@ -7,7 +7,10 @@ use core::time::Duration;
 pub enum HybridError {
     /// A remote stamp is too far ahead of the local wall clock. Either the remote clock is fast or the local one is
     /// slow.
-    #[error("a remote stamp is {ahead:?} ahead of the local wall clock; at most {max:?} is accepted")]
+    #[error(
+        "a remote stamp is {ahead:?} ahead of the local wall clock; at most {max:?} is accepted: synchronise the hosts' clocks, or raise \
+         `max_offset`"
+    )]
     Offset {
         /// How far it is ahead.
         ahead: Duration,
