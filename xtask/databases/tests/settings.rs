@@ -116,6 +116,24 @@ async fn a_wrong_configuration_of_postgres_is_permanent() {
 }
 
 #[tokio::test]
+async fn row_security_that_drops_all_updates_is_permanent() {
+    let server = soon(Server::old(Kind::Postgres, &[])).await;
+    let connect = async |user: &str| {
+        let url = server.kind.url(server.address).replace("synod@", &format!("{user}@"));
+        synod::Locks::on(Postgres::connect(&url).await.unwrap()).with_ttl(Duration::from_secs(1))
+    };
+    soon(connect("synod").await.lock("a")).await.unwrap().release().await;
+    let secure = "create user app; grant select, insert, update on synod_locks, synod_lock_epochs to app;
+        alter table synod_locks enable row level security; create policy reads on synod_locks for select using (true)";
+    server.execute(secure, "").await;
+    let locks = connect("app").await;
+    assert!(locks.holders("a").await.unwrap().is_empty());
+    assert_names(locks.try_lock("a").await, "policy");
+    server.execute("create policy writes on synod_locks using (true)", "").await;
+    soon(locks.lock("a")).await.unwrap().release().await;
+}
+
+#[tokio::test]
 async fn roles_with_their_own_schemas_get_no_second_set_of_tables() {
     let server = soon(Server::new(Kind::Postgres, &[])).await;
     server

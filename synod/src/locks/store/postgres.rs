@@ -225,7 +225,16 @@ impl LockStore for Postgres {
         let row = self.query(self.statements.swap(key, read, value)).await;
         self.is_blocked.store(row.as_ref().is_err_and(|it| it.is(LOCK_NOT_AVAILABLE)), Ordering::Relaxed);
         match row {
-            Ok(row) => Ok(row == [Some("1".to_owned())]),
+            Ok(row) => match row.as_slice() {
+                [Some(written), _] if written == "1" => Ok(true),
+                [_, Some(_)] if self.query(self.statements.update_policy()).await?.is_empty() => {
+                    Err(LockError::Unusable(
+                        "row-level security keeps this role from updating the locks: add a policy for it, or disable that for the table"
+                            .to_owned(),
+                    ))
+                }
+                _ => Ok(false),
+            },
             Err(failure) if failure.is(UNDEFINED_TABLE) => Ok(false),
             Err(failure) => Err(failure.into()),
         }

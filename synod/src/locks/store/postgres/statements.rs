@@ -122,7 +122,7 @@ impl Statements {
         })
     }
 
-    /// Returns how many rows it has written.
+    /// Returns how many rows it has written, and a second column that is null unless row-level security applies.
     pub(super) fn swap(&self, key: u8, read: &Stored, value: &[u8]) -> String {
         let Self { locks, epochs, server, syncs, .. } = self;
         let (began, value) = (to_micros(read.epoch), bytes(value));
@@ -137,8 +137,19 @@ impl Statements {
             }
         };
         format!(
-            "{} with written as ({write} returning key) select count(*)::text from written",
-            self.writing(key)
+            "{} with written as ({write} returning key)
+                select count(*)::text, nullif(row_security_active({}), false)::text from written",
+            self.writing(key),
+            literal(locks)
+        )
+    }
+
+    /// Returns a row if a policy of row-level security can allow an update. Without one, updates change nothing and report no error.
+    pub(super) fn update_policy(&self) -> String {
+        format!(
+            "select polname::text from pg_policy where polrelid = {}::regclass and polcmd in ('w', '*') and polpermissive
+                and exists (select from unnest(polroles) role where case role when 0 then true else pg_has_role(role, 'usage') end)",
+            literal(&self.locks)
         )
     }
 
