@@ -22,7 +22,7 @@ pub enum Event {
     Replaced,
     /// So many events were waiting that this number of them was dropped. [`Members::list`](crate::Members::list) is up to date.
     Missed(u64),
-    /// Another member has deleted this key.
+    /// Another member has deleted this key, or it was evicted because several members added the last keys at the same time.
     Deleted(Bytes),
     /// An instance with other keys or another group name has contacted this one, or was contacted by it. Both keep running, but apart.
     Mismatch(Mismatch),

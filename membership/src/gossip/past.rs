@@ -4,11 +4,16 @@
 //! key that its node had seen, and a write that may have seen another one counts as the later one. Ages decide only if neither can have
 //! seen the other.
 
+use core::time::Duration;
+
 use synod_transport::time::Instant;
 
 use super::member::mix;
 use super::options::Options;
 use super::value::Entry;
+
+/// The bit of `Past::origins` that marks a guess. No origin has it, and no write inherits it.
+const GUESSED: u64 = 1 << 63;
 
 /// A time on this node's clock for ages, in nanoseconds. It is negative for what happened before that clock began.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -20,6 +25,10 @@ impl Moment {
         Self(i128::from(now.as_nanos()) - i128::from(age_ns))
     }
 
+    pub(super) fn plus(self, duration: Duration) -> Self {
+        Self(self.0.saturating_add(i128::try_from(duration.as_nanos()).unwrap_or(i128::MAX)))
+    }
+
     /// An age that is true for other nodes too, although their clocks may be slower by a thousandth.
     pub(super) fn age_ns(self, now: Instant) -> u64 {
         let age = (i128::from(now.as_nanos()) - self.0).max(0);
@@ -27,12 +36,12 @@ impl Moment {
     }
 }
 
-/// What a write may have seen. It may seem to contain more than it does, but never less.
+/// What a write may have seen. Unless it is a guess, it may seem to contain more than it does, but never less.
 ///
 /// The default is the past of a dropped tombstone. It is unrelated to every other past, so ages decide.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Past {
-    /// A Lamport clock: the version that the write had before anybody repeated it. It is zero until the write is published.
+    /// A Lamport clock: at most the version that the write had before anybody repeated it. It is zero until the write is published.
     pub(super) version: u64,
     /// A Bloom filter of the writes that created the key, because their nodes didn't know it.
     pub(super) origins: u64,
@@ -43,7 +52,33 @@ impl Past {
     pub(super) fn origin(options: &Options, floor: u64) -> u64 {
         let hash =
             [options.id.get(), options.incarnation.get(), options.seed, floor].into_iter().fold(0, mix);
-        hash.to_le_bytes().into_iter().take(4).fold(0, |bits, byte| bits | 1 << (byte % 64))
+        hash.to_le_bytes().into_iter().take(4).fold(0, |bits, byte| bits | 1 << (byte % 63))
+    }
+
+    /// The past of a write from an earlier release, which may have seen all that this node has seen.
+    pub(super) const fn guess(version: u64, seen: u64) -> Self {
+        Self { version, origins: seen | GUESSED }
+    }
+
+    /// Whether the write has passed through an earlier release. It may then be far older than its age says.
+    pub(super) const fn is_guessed(self) -> bool {
+        self.origins & GUESSED != 0
+    }
+
+    /// The origins that a write inherits from this one.
+    pub(super) const fn inherited(self) -> u64 {
+        self.origins & !GUESSED
+    }
+
+    /// The past of a write that has seen only this one. It can't seem to have seen another update of this one.
+    pub(super) const fn successor(self) -> Self {
+        Self { version: self.version.saturating_add(1), origins: self.inherited() }
+    }
+
+    /// Extends this summary by another one, and returns whether it has grown.
+    pub(super) fn include(&mut self, other: Self) -> bool {
+        let both = Self { version: self.version.max(other.version), origins: self.origins | other.origins };
+        core::mem::replace(self, both) != both
     }
 
     fn may_have_seen(self, other: Self) -> bool {
@@ -60,6 +95,12 @@ pub(super) struct Dated {
 }
 
 impl Dated {
+    /// Whether both are the same write of a key, although it may have been repeated with another version.
+    pub(super) fn is_same_write(&self, other: &Self) -> bool {
+        (self.past, self.entry.set_by, &self.entry.value)
+            == (other.past, other.entry.set_by, &other.entry.value)
+    }
+
     /// Whether this write is the later one. That is never so if the other one has seen it.
     pub(super) fn is_after(&self, other: &Self) -> bool {
         !other.past.may_have_seen(self.past)

@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use synod_transport::ids::{Incarnation, NodeId, Tag};
@@ -27,7 +27,7 @@ pub enum Command {
     SetMetadata(Bytes),
     /// Sets a value that all nodes will know. After a start, this node sees the value at once, but passes it on only when it has heard
     /// the key's previous value or has synced with another node, and at the latest ten periods after the first message. If an older write
-    /// turns up later, the node repeats its own. [`Gossip::delete`] removes a key.
+    /// turns up later, the node repeats its own, and a later write wins. [`Gossip::delete`] removes a key.
     Set {
         /// The key.
         key: Bytes,
@@ -50,7 +50,8 @@ pub enum News {
     Member(Change, Member),
     /// A member is no longer known. It was dead or had left.
     Forgotten(NodeId),
-    /// Another node has set a value, or has [deleted](Entry::is_deleted) it.
+    /// Another node has set a value, or has [deleted](Entry::is_deleted) it. A key that is evicted because there are [too many](super::MAX_KEYS)
+    /// is reported as deleted too.
     Value(Entry),
     /// The health of this node, from 0 (good) to 8. The worse it is, the more time the others get to answer. Don't trust this node's
     /// view of the cluster while it isn't 0.
@@ -131,6 +132,8 @@ pub struct Gossip {
     suspended: Duration,
     pub(super) values: Store,
     pub(super) writes: Writes,
+    /// The keys that the current step has dropped because there were too many.
+    pub(super) evicted: BTreeSet<Bytes>,
     /// The processes that run an earlier release, and whether this node has heard from them itself.
     pub(super) earlier: BTreeMap<NodeId, (Incarnation, bool)>,
     /// How many more messages will say something new about this node itself.
@@ -184,6 +187,7 @@ impl Gossip {
             suspended: Duration::ZERO,
             values: Store::default(),
             writes: Writes::default(),
+            evicted: BTreeSet::new(),
             earlier: BTreeMap::new(),
             own_news: Self::sends(1),
             news: Spread::new(),

@@ -53,6 +53,7 @@ impl Machine for Gossip {
         if now >= self.wake_at {
             self.on_time(now, effects);
         }
+        self.report_evictions(effects);
         if self.phase == Phase::Gone {
             self.wake_at = Instant::MAX;
         } else {

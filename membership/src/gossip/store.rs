@@ -14,7 +14,7 @@ use bytes::Bytes;
 use synod_transport::time::Instant;
 
 use super::member::mix;
-use super::past::{Dated, Moment};
+use super::past::{Dated, Moment, Past};
 use super::value::{Entry, MAX_KEYS};
 
 /// With more tombstones, a node drops old ones until half as many are left.
@@ -24,28 +24,40 @@ pub(super) const TOMBSTONE_PERIODS: u32 = 60;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Store {
-    /// Each entry, and when this node got it. Invariant: no tombstone is at or below `floor`.
-    entries: BTreeMap<Bytes, (Dated, Instant)>,
-    /// For each key of `entries`, the origins of the writes that this node has seen, also of those that have lost.
-    seen: BTreeMap<Bytes, u64>,
+    /// Invariant: no tombstone is at or below `floor`.
+    entries: BTreeMap<Bytes, Stored>,
     tombstones: usize,
     live_fingerprint: u64,
     tombstones_fingerprint: u64,
     /// The highest version of a tombstone or a floor that this node has heard of.
     highest_deletion: u64,
     floor: u64,
+    /// The highest floor of another node.
+    heard_floor: u64,
     /// All tombstones that were dropped had been written by this time.
     floor_written: Option<Moment>,
 }
 
+/// What a node keeps for a key.
+#[derive(Clone, Debug)]
+struct Stored {
+    dated: Dated,
+    /// When this node got the entry.
+    since: Instant,
+    /// The origins of the writes that this node has seen, also of those that have lost.
+    seen: u64,
+    /// Sums up the writes against which this node has defended that of another process.
+    overruled: Past,
+}
+
 impl Store {
     pub(super) fn get(&self, key: &Bytes) -> Option<&Dated> {
-        self.entries.get(key).map(|(dated, _)| dated)
+        self.entries.get(key).map(|it| &it.dated)
     }
 
     /// Live values and tombstones, sorted by key.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Dated> {
-        self.entries.values().map(|(dated, _)| dated)
+        self.entries.values().map(|it| &it.dated)
     }
 
     /// The number of live values and tombstones.
@@ -77,12 +89,23 @@ impl Store {
 
     /// The origins of the writes of a key that this node has seen. An unknown key has none.
     pub(super) fn seen(&self, key: &Bytes) -> u64 {
-        self.seen.get(key).copied().unwrap_or(0)
+        self.entries.get(key).map_or(0, |it| it.seen)
     }
 
     /// Remembers the origins of a write of a known key, whether it wins or not.
-    pub(super) fn see(&mut self, key: &Bytes, origins: u64) {
-        self.seen.get_mut(key).into_iter().for_each(|seen| *seen |= origins);
+    pub(super) fn see(&mut self, write: &Dated) {
+        self.entries.get_mut(&write.entry.key).into_iter().for_each(|it| it.seen |= write.past.inherited());
+    }
+
+    /// The known write, if this one is older and would replace it. A node defends a key only once against each write. Otherwise writes
+    /// that beat each other in a cycle could be repeated for ever.
+    pub(super) fn defend(&mut self, heard: &Dated) -> Option<Dated> {
+        let Stored { dated: known, overruled, .. } = self.entries.get_mut(&heard.entry.key)?;
+        let wins = heard.entry.replaces(&known.entry) && heard.entry.version < u64::MAX;
+        // The age of a guess says too little, and so does that of a tombstone that stands for a floor.
+        let is_dated = !known.past.is_guessed() && known.past != Past::default();
+        let is_later = is_dated && !known.is_same_write(heard) && known.is_after(heard);
+        (wins && is_later && overruled.include(heard.past)).then(|| known.clone())
     }
 
     /// The version of a write that replaces this one.
@@ -90,23 +113,38 @@ impl Store {
         version.max(self.highest_deletion).saturating_add(1)
     }
 
-    pub(super) fn hear_of_deletion(&mut self, version: u64) {
+    pub(super) fn hear_of_floor(&mut self, floor: u64) {
+        self.heard_floor = self.heard_floor.max(floor);
+        self.hear_of_deletion(floor);
+    }
+
+    fn hear_of_deletion(&mut self, version: u64) {
         // One absurd version must not use up those of all other keys.
         self.highest_deletion = self.highest_deletion.max(version.min(u64::MAX / 2));
     }
 
     /// Whether this value counts as deleted, although there is no tombstone.
     pub(super) fn is_purged(&self, entry: &Entry) -> bool {
-        let is_covered = self.floor > 0 && entry.version <= self.floor;
-        is_covered && !entry.is_deleted() && !self.entries.contains_key(&entry.key)
+        is_covered(entry, self.floor) && !entry.is_deleted() && !self.entries.contains_key(&entry.key)
+    }
+
+    /// Whether this is a deletion of a known value by a node that hadn't heard of the floor.
+    pub(super) fn is_deletion_below_floor(&self, heard: &Dated) -> bool {
+        let Dated { entry, past, .. } = heard;
+        let is_real = entry.is_deleted() && *past != Past::default();
+        is_real
+            && is_covered(entry, self.floor)
+            && self.get(&entry.key).is_some_and(|it| entry.replaces(&it.entry))
     }
 
     /// Stores an entry unless a newer one is known, and returns whether anything has changed.
     pub(super) fn merge(&mut self, now: Instant, new: Dated) -> bool {
         let entry = &new.entry;
-        self.see(&entry.key, new.past.origins);
-        let seen = self.seen(&entry.key) | new.past.origins;
-        if let Some((old, _)) = self.entries.get_mut(&entry.key).filter(|it| !entry.replaces(&it.0.entry)) {
+        self.see(&new);
+        let seen = self.seen(&entry.key) | new.past.inherited();
+        let overruled = self.entries.get(&entry.key).map(|it| it.overruled).unwrap_or_default();
+        let old = self.entries.get_mut(&entry.key).map(|it| &mut it.dated);
+        if let Some(old) = old.filter(|it| !entry.replaces(&it.entry)) {
             if old.entry == *entry {
                 old.written = old.written.min(new.written);
             }
@@ -123,20 +161,20 @@ impl Store {
             self.floor_written = self.floor_written.max(had_key.then_some(new.written));
             return had_key;
         }
-        self.seen.insert(entry.key.clone(), seen);
-        self.entries.insert(entry.key.clone(), (new, now));
+        self.entries.insert(entry.key.clone(), Stored { dated: new, since: now, seen, overruled });
         true
     }
 
-    /// Drops the last key if there are too many, so that all nodes keep the same ones. A key at or below the floor stays: this node
-    /// would take it for deleted afterwards.
+    /// Drops the last key if there are too many, so that all nodes keep the same ones. A key at or below any node's floor stays: that
+    /// node would take it for deleted afterwards.
     pub(super) fn drop_excess(&mut self) -> Option<Bytes> {
         if self.live() <= MAX_KEYS {
             return None;
         }
-        let may_go =
-            |it: &&Dated| !it.entry.is_deleted() && (self.floor == 0 || it.entry.version > self.floor);
-        let key = self.entries.values().rev().map(|it| &it.0).find(may_go)?.entry.key.clone();
+        // One absurd floor must not lift the limit.
+        let floor = if self.live() > 2 * MAX_KEYS { self.floor } else { self.floor.max(self.heard_floor) };
+        let mut entries = self.entries.values().map(|it| &it.dated.entry);
+        let key = entries.rfind(|it| !it.is_deleted() && !is_covered(it, floor))?.key.clone();
         self.remove(&key);
         Some(key)
     }
@@ -146,8 +184,8 @@ impl Store {
         if self.tombstones <= TOMBSTONES {
             return Vec::new();
         }
-        let tombstones = self.entries.values().filter(|it| it.0.entry.is_deleted());
-        let mut versions: Vec<_> = tombstones.map(|(it, since)| (it.entry.version, *since)).collect();
+        let tombstones = self.entries.values().filter(|it| it.dated.entry.is_deleted());
+        let mut versions: Vec<_> = tombstones.map(|it| (it.dated.entry.version, it.since)).collect();
         versions.sort_unstable();
         let wanted = versions.iter().rev().nth(TOMBSTONES / 2).map_or(0, |it| it.0);
         let young = versions.iter().find(|it| now.since(it.1) < retention);
@@ -155,9 +193,27 @@ impl Store {
     }
 
     /// Takes over the floor of a node with the same live values. Returns the keys of the dropped tombstones.
-    pub(super) fn adopt_floor(&mut self, floor: u64, written: Moment, live_fingerprint: u64) -> Vec<Bytes> {
+    ///
+    /// A tombstone that is younger than that floor by more than `margin` gets a version above it. Dropping it would make the floor look
+    /// younger than keys that nobody has deleted.
+    pub(super) fn adopt_floor(
+        &mut self,
+        floor: u64,
+        written: Moment,
+        live_fingerprint: u64,
+        margin: Duration,
+    ) -> Vec<Bytes> {
         if floor <= self.floor || live_fingerprint != self.live_fingerprint {
             return Vec::new();
+        }
+        let is_young = |it: &&Stored| {
+            let Dated { entry, past, .. } = &it.dated;
+            let is_dated = !past.is_guessed() && it.dated.written > written.plus(margin);
+            entry.is_deleted() && is_covered(entry, floor) && is_dated
+        };
+        for mut young in self.entries.values().filter(is_young).cloned().collect::<Vec<_>>() {
+            young.dated.entry.version = self.version_after(floor);
+            self.merge(young.since, young.dated);
         }
         self.floor_written = self.floor_written.max(Some(written));
         self.raise_floor(floor)
@@ -175,8 +231,7 @@ impl Store {
     }
 
     fn remove(&mut self, key: &Bytes) -> bool {
-        let Some((Dated { entry, .. }, _)) = self.entries.remove(key) else { return false };
-        self.seen.remove(key);
+        let Some(Stored { dated: Dated { entry, .. }, .. }) = self.entries.remove(key) else { return false };
         if entry.is_deleted() {
             self.tombstones -= 1;
             self.tombstones_fingerprint ^= entry.fingerprint();
@@ -185,4 +240,9 @@ impl Store {
         }
         true
     }
+}
+
+/// Whether an entry is at or below a floor. Zero means that there is no floor.
+const fn is_covered(entry: &Entry, floor: u64) -> bool {
+    floor > 0 && entry.version <= floor
 }

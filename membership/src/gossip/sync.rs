@@ -81,9 +81,8 @@ impl Gossip {
 
     /// Sends the writes of this process, unless others have replaced them. Deletions go first, because they make room.
     pub(super) fn send_own_writes(&self, to: NodeId, effects: &mut Out) {
-        let is_current =
-            |own: &&Dated| self.values.get(&own.entry.key).is_some_and(|it| it.entry == own.entry);
-        let mut written: Vec<&Dated> = self.writes.latest.values().filter(is_current).collect();
+        let current = |own: &Dated| self.values.get(&own.entry.key).filter(|it| it.is_same_write(own));
+        let mut written: Vec<&Dated> = self.writes.latest.values().filter_map(current).collect();
         written.sort_by_key(|it| !it.entry.is_deleted());
         self.send_values(to, written.into_iter(), effects);
     }

@@ -10,7 +10,7 @@ use super::member::{mix, short_bytes};
 pub const MAX_KEY: usize = 64;
 /// The longest value, in bytes.
 pub const MAX_VALUE: usize = 512;
-/// The most keys, not counting deleted ones. If several nodes add the last ones at the same time, those that sort last are lost.
+/// The most keys, not counting deleted ones. If several nodes add the last ones at the same time, those that sort last are evicted.
 pub const MAX_KEYS: usize = 256;
 
 /// The writer of a tombstone. It wins against every value of the same version, and earlier releases pass it on like any other id.

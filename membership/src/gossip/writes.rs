@@ -4,10 +4,12 @@
 //! one, so its write would lose against an older one. Three rules prevent that:
 //!
 //! - A new process holds back its writes until it has heard the key's value, or has synced with another node. Nobody else has seen such a write,
-//!   so giving it a higher version never undoes a write that was made in response to it.
+//!   so giving it a higher version never undoes a write that was made in response to it. The process drops a held write if the value
+//!   that it hears is later.
 //! - A value with this node's id that this process didn't write is from an earlier process, and therefore older. If it would win, the
 //!   node repeats its own write with a higher version.
 //! - If a value would replace this node's write although it is older, the node repeats the write too. The module `past` decides that.
+//!   The writer may have ended, so other nodes that have the write defend it in the same way.
 
 use core::time::Duration;
 
@@ -39,11 +41,14 @@ impl Gossip {
             return if is_set { News::Done } else { News::Rejected("the key has no higher version") };
         }
         let held = &mut self.writes.held;
-        write.entry.version = held.get(&write.entry.key).map_or(0, |it| it.entry.version).saturating_add(1);
+        let before = held.get(&write.entry.key).map(|it| &it.entry);
+        let deletes_again = write.entry.is_deleted() && before.is_some_and(Entry::is_deleted);
+        write.entry.version = before.map_or(0, |it| it.version).saturating_add(u64::from(!deletes_again));
         held.insert(write.entry.key.clone(), write);
         if held.len() > MAX_KEYS + TOMBSTONES {
-            let oldest = held.values().filter(|it| it.entry.is_deleted()).min_by_key(|it| it.written);
-            oldest.map(|it| it.entry.key.clone()).and_then(|key| held.remove(&key));
+            // Forget the deletion of a key that this process has set itself. A refusal would stop a single instance for ever.
+            let own = held.values().filter(|it| it.entry.is_deleted() && it.entry.version > 1);
+            own.min_by_key(|it| it.written).map(|it| it.entry.key.clone()).and_then(|key| held.remove(&key));
         }
         News::Done
     }
@@ -54,6 +59,8 @@ impl Gossip {
         let known = self.values.get(&new.key).or_else(|| held.get(&new.key));
         let adds_value = !new.is_deleted() && known.is_none_or(|it| it.entry.is_deleted());
         let live = || self.values.live() + held.values().filter(|it| !it.entry.is_deleted()).count();
+        let unknown_deleted =
+            || held.values().filter(|it| it.entry.is_deleted() && it.entry.version == 1).count();
         if new.key.len() > MAX_KEY || new.value.len() > MAX_VALUE {
             Some("the key or the value is too long")
         } else if adds_value && live() >= MAX_KEYS {
@@ -66,6 +73,10 @@ impl Gossip {
             )
         } else if self.values.tombstones() >= 2 * TOMBSTONES {
             Some("too many keys were deleted in the last 60 periods; try again later")
+        } else if new.is_deleted() && unknown_deleted() >= TOMBSTONES {
+            Some(
+                "too many unknown keys were deleted before the first sync; try again when another member is reachable",
+            )
         } else {
             None
         }
@@ -82,7 +93,7 @@ impl Gossip {
     ) {
         let now = self.age_clock();
         let floor = note.map_or(0, |it| it.floor);
-        self.values.hear_of_deletion(floor);
+        self.values.hear_of_floor(floor);
         let mut ages = note.into_iter().flat_map(|it| it.ages.iter().copied());
         let date = |entry| {
             let (age_ns, past) = ages.next().unwrap_or_else(|| (0, self.guess_past(&entry)));
@@ -105,6 +116,10 @@ impl Gossip {
                 self.set_value(kept);
                 continue;
             }
+            if self.values.is_deletion_below_floor(&heard) {
+                // Dropping this tombstone at once would make the floor as young as the deletion.
+                heard.entry.version = self.values.version_after(self.values.floor().0);
+            }
             match self.tombstone_for(from, &heard.entry) {
                 Some(tombstone) => answers.push(tombstone),
                 None => self.learn_value(heard, is_sync, effects),
@@ -112,7 +127,8 @@ impl Gossip {
         }
         if let Some(note) = note {
             let written = Moment::before(now, note.floor_age_ns);
-            let dropped = self.values.adopt_floor(note.floor, written, note.live_fingerprint);
+            let dropped =
+                self.values.adopt_floor(note.floor, written, note.live_fingerprint, self.options.period);
             self.forget_keys(dropped);
         }
         if !answers.is_empty() {
@@ -120,10 +136,10 @@ impl Gossip {
         }
     }
 
-    /// An earlier release doesn't say what a write has seen, so it may have seen everything.
+    /// An earlier release doesn't say what a write has seen, or how old it is.
     fn guess_past(&self, entry: &Entry) -> Past {
         let known = self.values.get(&entry.key).filter(|it| !entry.replaces(&it.entry));
-        known.map_or(Past { version: entry.version, origins: u64::MAX }, |it| it.past)
+        known.map_or_else(|| Past::guess(entry.version, self.values.seen(&entry.key)), |it| it.past)
     }
 
     /// A known value with a version above the sender's floor, if this tombstone only stands for that floor and the value is younger. Its
@@ -133,7 +149,7 @@ impl Gossip {
         let known = self.values.get(&heard.entry.key).filter(|it| !it.entry.is_deleted())?;
         let is_kept = stands_for_floor && heard.entry.replaces(&known.entry) && known.is_after(heard);
         // A writer repeats its own write, and so remembers the new version.
-        let is_own = self.writes.latest.get(&heard.entry.key).is_some_and(|it| it.entry == known.entry);
+        let is_own = self.writes.latest.get(&heard.entry.key).is_some_and(|it| it.is_same_write(known));
         let mut kept = (is_kept && !is_own).then(|| known.clone())?;
         kept.entry.version = self.values.version_after(floor);
         Some(kept)
@@ -153,14 +169,20 @@ impl Gossip {
     /// Merges an entry from another node, unless a later write is known.
     fn learn_value(&mut self, heard: Dated, is_sync: bool, effects: &mut Out) {
         let (key, version) = (heard.entry.key.clone(), heard.entry.version);
+        let mut shows_held = false;
         if let Some(mut held) = self.writes.held.remove(&key) {
-            held.past.origins = heard.past.origins;
-            let after = version.max(held.entry.version - 1);
-            self.publish(held, after);
+            if self.is_later_than_held(&heard, &held) {
+                shows_held = !held.entry.is_deleted();
+                // The later write may find no room.
+                self.evicted.extend(shows_held.then(|| key.clone()));
+            } else {
+                held.past = self.past_of_held(&held, &heard);
+                self.publish_held(held, version);
+            }
         }
         let shown = self.values.get(&key).map(|it| it.entry.clone()).filter(|it| !it.is_deleted());
         if let Some(own) = self.write_to_repeat(&heard) {
-            self.values.see(&key, heard.past.origins);
+            self.values.see(&heard);
             let is_shown =
                 shown.map(|it| it.value) == (!own.entry.is_deleted()).then(|| own.entry.value.clone());
             if self.publish(own, version) && !is_shown {
@@ -171,9 +193,15 @@ impl Gossip {
             }
             return;
         }
+        if let Some(mut known) = self.values.defend(&heard) {
+            self.values.see(&heard);
+            known.entry.version = self.values.version_after(version);
+            self.set_value(known);
+            return;
+        }
         // If the entry's version is `u64::MAX`, a held write couldn't get a higher one, and the entry may replace it.
         let entry = heard.entry.clone();
-        let is_visible = shown.is_some() || !entry.is_deleted();
+        let is_visible = shown.is_some() || shows_held || !entry.is_deleted();
         if self.set_value(heard) && is_visible {
             effects.report(None, News::Value(entry));
         } else if is_sync && !is_visible && !self.writes.latest.contains_key(&key) {
@@ -182,13 +210,29 @@ impl Gossip {
         }
     }
 
+    /// An age misses the delay of its messages, so a value that was written just before a held write may look a little later.
+    fn is_later_than_held(&self, heard: &Dated, held: &Dated) -> bool {
+        let is_dated = !heard.past.is_guessed() && heard.entry.set_by != self.options.id;
+        is_dated && heard.written > held.written.plus(self.options.period / 10)
+    }
+
+    /// A held write counts as an update of the first value that it meets. If its node was cut off, that value may be outdated, so the
+    /// write has its own origin too. Otherwise it adds none, because a key that each start sets would fill the Bloom filter.
+    fn past_of_held(&self, held: &Dated, heard: &Dated) -> Past {
+        let mut past = heard.past.successor();
+        if held.written.plus(self.options.period) < Moment::before(self.age_clock(), 0) {
+            past.origins |= Past::origin(&self.options, self.values.floor().0);
+        }
+        past
+    }
+
     /// The latest write of this process, if this entry is older and would win.
     fn write_to_repeat(&self, heard: &Dated) -> Option<Dated> {
-        let own = self.writes.latest.get(&heard.entry.key)?;
-        let known = &self.values.get(&heard.entry.key)?.entry;
+        let own = self.writes.latest.get(&heard.entry.key).filter(|it| !it.is_same_write(heard))?;
+        let known = self.values.get(&heard.entry.key)?;
         let is_own = heard.entry.set_by == self.options.id && !heard.entry.is_deleted();
-        let is_older = own.entry == *known && own.is_after(heard);
-        let wins = heard.entry.replaces(known) && heard.entry.version < u64::MAX;
+        let is_older = own.is_same_write(known) && own.is_after(heard);
+        let wins = heard.entry.replaces(&known.entry) && heard.entry.version < u64::MAX;
         (wins && (is_own || is_older)).then(|| own.clone())
     }
 
@@ -208,8 +252,24 @@ impl Gossip {
     pub(super) fn release_writes(&mut self) {
         self.writes.is_synced = true;
         for held in core::mem::take(&mut self.writes.held).into_values() {
-            let after = held.entry.version - 1;
-            self.publish(held, after);
+            self.publish_held(held, 0);
+        }
+    }
+
+    fn publish_held(&mut self, held: Dated, after: u64) {
+        let shown = (!held.entry.is_deleted()).then(|| held.entry.key.clone());
+        let after = after.max(held.entry.version - 1);
+        if !self.publish(held, after) {
+            self.evicted.extend(shown);
+        }
+    }
+
+    /// Reports the keys that have lost their place as deleted.
+    pub(super) fn report_evictions(&mut self, effects: &mut Out) {
+        while let Some(key) = self.evicted.pop_first() {
+            if self.values.get(&key).is_none() {
+                effects.report(None, News::Value(Entry::tombstone(key)));
+            }
         }
     }
 
@@ -241,12 +301,14 @@ impl Gossip {
     /// Stores an entry and gossips it. Returns false if a newer one is known, or if there is no room.
     fn set_value(&mut self, new: Dated) -> bool {
         let key = new.entry.key.clone();
+        let was_shown = self.values.get(&key).is_some_and(|it| !it.entry.is_deleted());
         if !self.values.merge(self.now, new) {
             return false;
         }
         self.value_news.add(key.clone(), 0);
         let excess = self.values.drop_excess();
         let has_room = excess.as_ref() != Some(&key);
+        self.evicted.extend(excess.clone().filter(|_| has_room || was_shown));
         let below_floor = self.values.get(&key).is_none().then_some(key);
         self.forget_keys(excess.into_iter().chain(below_floor));
         if self.values.tombstones() > 4 * TOMBSTONES {

@@ -7,6 +7,7 @@ use synod_membership::gossip::{Change, Command, MAX_KEYS, News, State};
 use synod_transport::ids::NodeId;
 
 use super::group::{Group, Said};
+use super::ordering::start_two_newcomers;
 use super::restarts::{know, set};
 use super::{Rule, require};
 
@@ -16,7 +17,7 @@ pub(super) const RULES: [Rule; 2] = [
 ];
 
 /// The rules that need hundreds or thousands of writes.
-pub(crate) const SLOW_RULES: [Rule; 11] = [
+pub(crate) const SLOW_RULES: [Rule; 16] = [
     ("writers that come and go are never refused", writers_come_and_go),
     ("a deleted key doesn't come back after its tombstone is dropped", a_late_return),
     ("dropping tombstones loses no live key", nothing_else_is_lost),
@@ -28,13 +29,21 @@ pub(crate) const SLOW_RULES: [Rule; 11] = [
     ("an unknown key above the floor counts as live", a_key_above_the_floor),
     ("a newcomer's write wins in a group that has a floor", newcomers_and_a_floor),
     ("ages decide against a key that was created again after its tombstone was dropped", a_key_created_again),
+    ("a deletion below the floor loses no other key", a_deletion_below_the_floor),
+    ("taking over a floor doesn't make it younger", a_young_tombstone_and_an_old_floor),
+    ("a full group with a floor and its newcomers evict the same key, and report it", a_full_group),
+    ("a node that has met nobody refuses a deletion that it can't remember", many_held_deletions),
+    (
+        "after random joins, stalls, partitions and leaves, each key has its last write",
+        super::histories::check,
+    ),
 ];
 
-fn add(group: &mut Group, id: u64, key: &str) -> Option<News> {
+pub(super) fn add(group: &mut Group, id: u64, key: &str) -> Option<News> {
     group.command(id, Command::Set { key: key.to_owned().into(), value: "x".into() })
 }
 
-fn done(answer: Option<News>) -> Result<(), String> {
+pub(super) fn done(answer: Option<News>) -> Result<(), String> {
     require(answer == Some(News::Done), move || format!("{answer:?}"))
 }
 
@@ -168,7 +177,7 @@ fn an_earlier_release() -> Result<(), String> {
 }
 
 /// Node 1 drops tombstones.
-fn raise_floor(group: &mut Group) -> Result<(), String> {
+pub(super) fn raise_floor(group: &mut Group) -> Result<(), String> {
     churn(group, 0..1030)?;
     group.run(70);
     Ok(())
@@ -318,4 +327,82 @@ fn owners_set_again() -> Result<(), String> {
     group.heal();
     follow_recipe(&mut group, 90)?;
     have(&group, &[1, 2], &["1", "2"])
+}
+
+fn a_deletion_below_the_floor() -> Result<(), String> {
+    let mut group = Group::new(2);
+    group.crash(2);
+    done(add(&mut group, 1, "old"))?;
+    raise_floor(&mut group)?;
+    start_two_newcomers(&mut group);
+    done(add(&mut group, 4, "mine"))?;
+    group.run(1);
+    done(group.delete(4, "old"))?;
+    // Node 1 hears of both writes before the newcomers hear of the floor.
+    group.heal();
+    [4, 5].into_iter().for_each(|id| group.cut(1, id));
+    group.tell(1, 4, &[Said { about: 1, incarnation: 10, change: 0, state: State::Alive }]);
+    group.command(4, Command::Leave);
+    group.run(2);
+    group.crash(4);
+    group.heal();
+    group.run(90);
+    have(&group, &[1, 5], &["mine"])
+}
+
+/// Nodes 6 and 7 stay apart until only the newcomers are left.
+fn a_young_tombstone_and_an_old_floor() -> Result<(), String> {
+    let mut group = alone_with_a_floor()?;
+    group.divide(&[1, 4, 5], &[6, 7]);
+    for id in [6, 7] {
+        group.start(id, 10, |options| options.seeds = [4, 6, 7].map(NodeId::new).into());
+    }
+    start_two_newcomers(&mut group);
+    done(add(&mut group, 6, "mine"))?;
+    group.run(5);
+    done(group.delete(4, "other"))?;
+    group.heal();
+    group.divide(&[1, 4, 5], &[6, 7]);
+    group.run(120);
+    group.crash(1);
+    group.heal();
+    group.run(150);
+    have(&group, &[4, 5, 6, 7], &["mine"])
+}
+
+fn a_full_group() -> Result<(), String> {
+    let mut group = Group::new(2);
+    group.crash(2);
+    (2..MAX_KEYS).try_for_each(|key| done(add(&mut group, 1, &format!("a{key}"))))?;
+    done(add(&mut group, 1, "z"))?;
+    // One place is still free for the keys that come and go.
+    raise_floor(&mut group)?;
+    done(add(&mut group, 1, "y"))?;
+    start_two_newcomers(&mut group);
+    done(add(&mut group, 4, "x"))?;
+    group.heal();
+    group.run(90);
+    let last = |id| group.node(id).values().skip(MAX_KEYS - 2).map(|it| it.key.clone()).collect::<Vec<_>>();
+    require([1, 4, 5].map(last) == [["x", "z"]; 3], || format!("{:?}", [1, 4, 5].map(last)))?;
+    let is_eviction = |news: &News| matches!(news, News::Value(it) if it.key == "y" && it.is_deleted());
+    let told = group.news.iter().filter(|it| it.1 == 1 && is_eviction(&it.2)).count();
+    require(told == 1, || format!("node 1 has reported the eviction {told} times"))
+}
+
+fn many_held_deletions() -> Result<(), String> {
+    let mut group = Group::new(3);
+    set(&mut group, 2, "old")?;
+    group.run(2);
+    group.divide(&[1], &[2, 3]);
+    group.start(1, 11, |_| {});
+    done(group.delete(1, "key"))?;
+    group.run(1);
+    // A single instance can set and delete keys for ever.
+    churn(&mut group, 0..1400)?;
+    (1..1024).try_for_each(|key| done(group.delete(1, &format!("unknown {key}"))))?;
+    let answer = group.delete(1, "one more");
+    require(matches!(answer, Some(News::Rejected(_))), || format!("deletions have no limit: {answer:?}"))?;
+    group.heal();
+    group.run(30);
+    have(&group, &[1, 2, 3], &[])
 }

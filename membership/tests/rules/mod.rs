@@ -9,6 +9,7 @@ mod datagrams;
 pub(crate) mod deletion;
 mod gossip;
 pub(crate) mod group;
+mod histories;
 mod ordering;
 pub(crate) mod quorum;
 mod restarts;

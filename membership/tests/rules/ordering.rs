@@ -2,19 +2,29 @@
 
 use core::time::Duration;
 
+use synod_membership::gossip::{Command, News};
 use synod_transport::ids::NodeId;
 
 use super::group::Group;
 use super::restarts::{know, set};
 use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 6] = [
+pub(super) const RULES: [Rule; 12] = [
     ("a write wins although its node has synced only with another newcomer", two_newcomers),
     ("after a partition, the later write wins", a_partition),
     ("a write beats one that it has seen, whatever the clocks say", a_suspended_writer),
     ("the later write wins after a partition that lasts a hundred times their distance", a_long_partition),
     ("versions order the updates of a key in a partition, and ages break a tie", updates_in_a_partition),
     ("a repeated write doesn't overtake one that has seen it", a_repeated_write),
+    ("a held write loses against a later one", a_held_write),
+    (
+        "a held write loses against a later one although it meets an older one first",
+        a_held_write_and_a_stale_member,
+    ),
+    ("a held write beats one that only the network's delay makes look later", a_held_write_and_a_delay),
+    ("the later write wins although its writer has left", a_writer_that_has_left),
+    ("ages decide for a key that has passed through an earlier release", a_key_of_an_earlier_release),
+    ("three writes that beat each other in a cycle settle", a_cycle),
 ];
 
 fn two_newcomers() -> Result<(), String> {
@@ -134,4 +144,118 @@ fn a_repeated_write() -> Result<(), String> {
     group.heal();
     group.run(60);
     know(&group, &[1, 2, 3], "new")
+}
+
+fn a_held_write() -> Result<(), String> {
+    for (deletes, pause_ms) in [(false, 60_000), (true, 60_000), (false, 300)] {
+        let mut group = Group::new(2);
+        group.divide(&[1, 2], &[3]);
+        group.start(3, 10, |_| {});
+        set(&mut group, 3, "early")?;
+        if deletes {
+            group.delete(3, "key");
+        }
+        group.run_for(Duration::from_millis(pause_ms));
+        set(&mut group, 1, "late")?;
+        group.heal();
+        group.run(40);
+        know(&group, &[1, 2, 3], "late")?;
+        let told = group.news.iter().filter(|it| matches!(it.2, News::Value(_)));
+        require(told.count() == 2, || format!("nodes 2 and 3 should report one value: {:?}", group.news))?;
+    }
+    Ok(())
+}
+
+fn a_held_write_and_a_stale_member() -> Result<(), String> {
+    let mut group = Group::new(2);
+    set(&mut group, 1, "first")?;
+    group.run(2);
+    group.divide(&[1, 2], &[3]);
+    group.start(3, 10, |_| {});
+    (0..3).try_for_each(|_| set(&mut group, 3, "early"))?;
+    group.run(1);
+    group.heal();
+    group.divide(&[1], &[2, 3]);
+    set(&mut group, 1, "late")?;
+    group.run(20);
+    know(&group, &[2, 3], "early")?;
+    group.heal();
+    group.run(60);
+    know(&group, &[1, 2, 3], "late")
+}
+
+fn a_held_write_and_a_delay() -> Result<(), String> {
+    let mut group = Group::new(2);
+    set(&mut group, 1, "old")?;
+    group.run_for(Duration::from_millis(5));
+    group.heirs.insert(3, (3, Duration::from_millis(50)));
+    group.start(3, 10, |_| {});
+    set(&mut group, 3, "new")?;
+    group.run(10);
+    know(&group, &[1, 2, 3], "new")
+}
+
+/// Nodes 4 and 5 start, and meet only each other.
+pub(super) fn start_two_newcomers(group: &mut Group) {
+    group.divide(&[1, 2, 3], &[4, 5]);
+    for id in [4, 5] {
+        group.start(id, 10, |options| options.seeds = [1, 4, 5].map(NodeId::new).into());
+    }
+    group.run(1);
+}
+
+fn a_writer_that_has_left() -> Result<(), String> {
+    for deletes in [false, true] {
+        let mut group = Group::new(2);
+        (0..3).try_for_each(|_| set(&mut group, 1, "old"))?;
+        start_two_newcomers(&mut group);
+        set(&mut group, 5, "new")?;
+        if deletes {
+            group.delete(5, "key");
+        }
+        group.command(5, Command::Leave);
+        group.run(1);
+        group.crash(5);
+        group.heal();
+        group.run(200);
+        group.know_the_same()?;
+        let value = group.node(1).values().next().map(|it| it.value.clone());
+        require(value == (!deletes).then(|| "new".into()), || format!("the nodes have {value:?}"))?;
+    }
+    Ok(())
+}
+
+fn a_key_of_an_earlier_release() -> Result<(), String> {
+    for updates in [0, 1] {
+        let mut group = Group::new(2);
+        group.earlier.insert(2);
+        (0..3).try_for_each(|_| set(&mut group, 2, "old"))?;
+        group.run(5);
+        group.crash(2);
+        (0..updates).try_for_each(|_| set(&mut group, 1, "old"))?;
+        start_two_newcomers(&mut group);
+        set(&mut group, 4, "new")?;
+        group.heal();
+        group.run(60);
+        know(&group, &[1, 4, 5], "new")?;
+    }
+    Ok(())
+}
+
+/// The first write beats the last one by its version, and ages order the other pairs.
+fn a_cycle() -> Result<(), String> {
+    let mut group = Group::new(30);
+    let sides: Vec<Vec<u64>> = (0..3).map(|side| (1..=30).filter(|id| id % 3 == side).collect()).collect();
+    group.divide(&sides[0], &sides[1]);
+    group.divide(&sides[0], &sides[2]);
+    set(&mut group, 1, "common")?;
+    group.run(2);
+    group.divide(&sides[1], &sides[2]);
+    for (id, writes) in [(1, 5), (3, 1), (2, 1)] {
+        (0..writes).try_for_each(|_| set(&mut group, id, "concurrent"))?;
+        group.run(1);
+    }
+    group.heal();
+    group.run(30);
+    group.know_the_same()
 }

@@ -202,13 +202,22 @@ synod_plant::faults! {
         breaks "ages decide against a key that was created again after its tombstone was dropped"
         edit("gossip::writes::publish", "self.values.floor()", "(0, self.values.floor().1)");
 
+    /// Publishes a held write above a later one.
+    HeldAlwaysWins = "held-always-wins" breaks "a held write loses against a later one"
+        edit("gossip::writes::learn_value", "self.is_later_than_held(&heard, &held)", "false");
+
+    /// Lets an older write replace that of another process.
+    OnlyWritersRepeat = "only-writers-repeat" breaks "the later write wins although its writer has left"
+        edit("gossip::store::defend", "known.is_after(heard)", "false");
+
     /// Takes a tenth off each age.
     ShrinkAges = "shrink-ages" breaks "the later write wins after a partition that lasts a hundred times their distance"
         edit("gossip::past::age_ns", "age / 1000", "age / 10");
 
     /// Accepts a tombstone for another member's value that is younger than the floor.
     OnlyWritersRescue = "only-writers-rescue" breaks "a newcomer's key outlives its writer although it is below the floor"
-        edit("gossip::writes::outlives_floor", "known.is_after(heard)", "false");
+        edit("gossip::writes::outlives_floor", "known.is_after(heard)", "false")
+        edit("gossip::store::defend", "known.is_after(heard)", "false");
 
     /// Leaves the time of a suspension out of its ages.
     AgesStandStill = "ages-stand-still" breaks "a suspended member doesn't bring back a key whose tombstone is dropped"
@@ -220,7 +229,7 @@ synod_plant::faults! {
 
     /// Takes every unknown key for a deleted one once it has a floor.
     EndlessFloor = "endless-floor" breaks "an unknown key above the floor counts as live"
-        edit("gossip::store::is_purged", "entry.version <= self.floor", "true");
+        edit("gossip::store::is_purged", "is_covered(entry, self.floor)", "self.floor > 0");
 
     /// Reports only values, so an owner doesn't notice that its key was deleted.
     UnwarnedOwner = "unwarned-owner" breaks "owners that set their deleted key again have it after a partition"
@@ -236,7 +245,7 @@ synod_plant::faults! {
 
     /// Accepts a deleted value again once the tombstone is dropped.
     NoFloor = "no-floor" breaks "a deleted key doesn't come back after its tombstone is dropped"
-        edit("gossip::store::is_purged", "entry.version <= self.floor", "false");
+        edit("gossip::store::is_purged", "is_covered(entry, self.floor)", "false");
 
     /// Never takes over a floor, so the knowledge of a deletion ends with the processes that have seen it.
     OwnFloorOnly = "own-floor-only" breaks "a deleted key doesn't come back after its tombstone is dropped"
