@@ -58,8 +58,8 @@ impl Gossip {
         self.news.add(id, sent);
         match change {
             Some(Change::Joined) => self.add_to_round(id),
-            // The member may only be partitioned away, so try to contact it again soon.
-            Some(Change::Failed) => self.knock_soon(now),
+            // The member may only be partitioned away, or be a seed that restarts and knows nobody. So try to contact it again soon.
+            Some(Change::Failed | Change::Left) => self.knock_soon(now),
             _ => {}
         }
         if let Some((change, member)) = change.zip(self.table.get(id)) {

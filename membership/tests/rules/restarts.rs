@@ -8,7 +8,7 @@ use synod_transport::ids::NodeId;
 use super::group::{Group, Said};
 use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 12] = [
+pub(super) const RULES: [Rule; 13] = [
     ("a new id at the address of a crashed member doesn't keep it alive", || reused_address(0)),
     ("a late answer from a reused address isn't taken for a helper's", || reused_address(400)),
     ("an answer from a reused address doesn't confirm a goodbye", a_goodbye_to_a_reused_address),
@@ -25,6 +25,7 @@ pub(super) const RULES: [Rule; 12] = [
     ("a write between a restart and a goodbye replaces the old value", a_short_visit),
     ("a node that is its own seed doesn't sync with itself", || in_both_releases(own_seed)),
     ("new metadata win although the incarnation is the same", metadata_after_a_restart),
+    ("the only seed is found soon after it has left and restarted", only_seed_returns),
 ];
 
 /// Runs a check also with messages that have no ages. It gets the nodes that send such messages.
@@ -208,4 +209,13 @@ fn metadata_after_a_restart() -> Result<(), String> {
     group.command(3, Command::SetMetadata("new".into()));
     group.run(5);
     group.know_the_same()
+}
+
+fn only_seed_returns() -> Result<(), String> {
+    let mut group = Group::new(3);
+    group.command(1, Command::Leave);
+    group.run(2);
+    group.start(1, 11, |options| options.seeds.clear());
+    group.run(8);
+    require(group.state(1, 3) == Some(State::Alive), || "the seed is still alone".to_owned())
 }
