@@ -210,6 +210,46 @@ synod_plant::faults! {
     OnlyWritersRepeat = "only-writers-repeat" breaks "the later write wins although its writer has left"
         edit("gossip::store::defend", "known.is_after(heard)", "false");
 
+    /// Gives a held write no origin of its own, however long it was held.
+    HeldWithoutOrigin = "held-without-origin"
+        breaks "a held write loses against a later one although it meets an older one first"
+        edit("gossip::writes::past_of_held", "Past::origin(&self.options, self.values.floor().0)", "0");
+
+    /// Takes an age for exact, although it misses the delay of its messages.
+    ExactAges = "exact-ages" breaks "a held write beats one that only the network's delay makes look later"
+        edit("gossip::writes::is_later_than_held", "self.options.period / 10", "self.options.period * 0");
+
+    /// Assumes that a write of an earlier release has seen everything.
+    GuessEverything = "guess-everything" breaks "ages decide for a key that has passed through an earlier release"
+        edit("gossip::past::guess", "seen | GUESSED", "seen | u64::MAX");
+
+    /// Defends a key against the same write again and again.
+    DefendForever = "defend-forever" breaks "three writes that beat each other in a cycle settle"
+        edit("gossip::store::defend", "overruled.include(heard.past)", "(overruled.include(heard.past) | true)");
+
+    /// Drops a newcomer's tombstone below the floor at once.
+    YoungFloor = "young-floor" breaks "a deletion below the floor loses no other key"
+        edit("gossip::writes::learn_values", "self.values.is_deletion_below_floor(&heard)",
+            "(self.values.is_deletion_below_floor(&heard) & false)");
+
+    /// Drops its young tombstones when it takes over a floor.
+    DropYoungTombstones = "drop-young-tombstones" breaks "taking over a floor doesn't make it younger"
+        edit("gossip::store::adopt_floor", "!past.is_guessed()", "(past.is_guessed() & false)");
+
+    /// Evicts a key that is below the floor of another member.
+    EvictBelowFloor = "evict-below-floor"
+        breaks "a full group with a floor and its newcomers evict the same key, and report it"
+        edit("gossip::store::drop_excess", "self.floor.max(self.heard_floor)", "self.floor");
+
+    /// Holds any number of deletions back.
+    EndlessDeletions = "endless-deletions" breaks "a node that has met nobody refuses a deletion that it can't remember"
+        edit("gossip::writes::obstacle", "unknown_deleted() >= TOMBSTONES", "unknown_deleted() == usize::MAX");
+
+    /// Orders all writes by their versions.
+    OnlyVersions = "only-versions" breaks "after random joins, stalls, partitions and leaves, each key has its last write"
+        edit("gossip::writes::write_to_repeat", "own.is_after(heard)", "false")
+        edit("gossip::store::defend", "known.is_after(heard)", "false");
+
     /// Takes a tenth off each age.
     ShrinkAges = "shrink-ages" breaks "the later write wins after a partition that lasts a hundred times their distance"
         edit("gossip::past::age_ns", "age / 1000", "age / 10");
@@ -384,6 +424,10 @@ synod_plant::faults! {
 
     /// Doesn't look for a member that has just been declared dead.
     KnockLate = "knock-late" breaks "a short partition is over soon"
+        edit("gossip::contact::knock_soon", "self.next_knock.min(now.plus(pause / 2 + self.part_of(pause)))", "self.next_knock");
+
+    /// The same for a member that has said goodbye.
+    KnockLateAfterGoodbye = "knock-late-after-goodbye" breaks "the only seed is found soon after it has left and restarted"
         edit("gossip::contact::knock_soon", "self.next_knock.min(now.plus(pause / 2 + self.part_of(pause)))", "self.next_knock");
 
     /// Never compares what it knows with others.
