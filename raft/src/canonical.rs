@@ -69,7 +69,7 @@ where
         (self.failover, self.disks) = Default::default();
         self.config.seed = 0;
         self.rng = Rng::new(0);
-        self.replica.questions = Questions::with_new_seed();
+        self.questions = Questions::with_new_seed();
         self.reported = (Raft::role(self), Raft::term(self), self.leader);
         self.replica.reported_members = self.replica.latest_configuration();
         self.replica.writes.renumber();

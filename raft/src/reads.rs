@@ -144,8 +144,8 @@ impl<H: ConfigurationHistory> Raft<H> {
             effects.events.push(Event::Refused { tag, reason: Refusal::Busy });
             return;
         }
-        let (number, ballot) = (self.replica.questions.number(self.rng.next_u64()), self.ballot);
-        let write = self.replica.write_before_questions(|| ballot.encode(), effects);
+        let (number, ballot) = (self.questions.number(self.rng.next_u64()), self.ballot);
+        let write = self.replica.write_before_questions(&mut self.questions, || ballot.encode(), effects);
         let until = self.now.plus(self.config.election_timeout);
         self.asked.push_back(Asked { tag, number, until });
         self.replica.send_after(write, leader, Message::Read { term: self.term(), number }, effects);

@@ -53,12 +53,12 @@ impl<H: ConfigurationHistory> Raft<H> {
     ) -> Result<(), Fatal> {
         self.on_data_from(from, effects)?;
         let (term, at, matched) = (self.term(), chunk.snapshot.at.index, self.replica.commit);
-        match self.replica.receive_chunk((from, term), chunk, effects) {
-            Received::Next | Received::Superseded | Received::Invalid => {}
-            Received::Outdated => {
+        match self.replica.receive_chunk_from((from, term), &mut self.snapshot_sender, chunk, effects) {
+            None | Some(Received::Next | Received::Invalid) => {}
+            Some(Received::Outdated) => {
                 self.replica.send_after_writes(from, Message::Appended { term, matched }, effects);
             }
-            Received::Other { stored, .. } => {
+            Some(Received::Other { stored, .. }) => {
                 self.replica.send_after_ballot(from, Message::SnapshotStored { term, at, stored }, effects);
             }
         }
@@ -73,7 +73,7 @@ impl<H: ConfigurationHistory> Raft<H> {
         effects: &mut EffectsOf<H>,
     ) {
         let State::Leader(leader) = &mut self.state else { return };
-        if leader.followers.snapshot_stored(slot, at, stored) {
+        if leader.followers.snapshot_stored(slot, at, stored, &self.replica) {
             self.replicate_to(slot, effects);
         }
     }

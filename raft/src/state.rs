@@ -40,6 +40,10 @@ pub struct Raft<H = Static> {
     pub(crate) config: Config,
     pub(crate) ballot: Ballot,
     pub(crate) replica: Replica<H>,
+    /// Numbers the questions that this node asks before it reads.
+    pub(crate) questions: Questions,
+    /// Who has sent the snapshot that this node is receiving, and in which term.
+    pub(crate) snapshot_sender: (NodeId, Term),
     pub(crate) state: State,
     /// The leader of the current term, if known. Reset when this node starts an election.
     pub(crate) leader: Option<NodeId>,
@@ -160,6 +164,8 @@ impl<H: ConfigurationHistory> Raft<H> {
             config,
             ballot,
             replica,
+            questions: Questions::new(stored.hard_state.unwrap_or_default()),
+            snapshot_sender: (NodeId::ZERO, Term::ZERO),
             state: State::Follower,
             leader: None,
             leader_heard_at: None,
@@ -314,7 +320,7 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for Raft<H> {
     }
 
     fn trust_seed(&mut self) {
-        self.replica.questions = Questions::with_new_seed();
+        self.questions = Questions::with_new_seed();
     }
 
     fn is_idle(&self) -> bool {

@@ -50,7 +50,7 @@ where
         self.arrival = Arrival::default();
         (self.failover, self.disks, self.long_answer) = Default::default();
         self.rng = Rng::new(0);
-        self.replica.questions = Questions::with_new_seed();
+        self.questions = Questions::with_new_seed();
         self.reported = (ReplicatedLog::role(self), self.promised, self.leader);
         self.replica.writes.renumber();
         match &mut self.state {

@@ -42,7 +42,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
                 (leader.round, Some(self.promised), decided)
             }
             State::Leading(leader) => (leader.round, Some(self.promised), self.replica.log.last()),
-            _ => (self.replica.questions.number(self.rng.next_u64()), None, self.replica.log.last()),
+            _ => (self.questions.number(self.rng.next_u64()), None, self.replica.log.last()),
         };
         let tags = core::mem::take(&mut self.reads.waiting);
         let (retry_at, until) = (self.now, self.now.plus(self.config.election_timeout));
@@ -111,7 +111,8 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             self.start_reads(effects);
         } else if round.leads.is_none() && self.now >= round.retry_at {
             let question = self.message(Kind::Ask, round.number, Position::ZERO);
-            let write = self.replica.write_before_questions(|| encode(self.promised), effects);
+            let write =
+                self.replica.write_before_questions(&mut self.questions, || encode(self.promised), effects);
             for (_, peer) in self.peers() {
                 self.replica.send_after(
                     write.max(self.replica.writes.ballot),
@@ -132,8 +133,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         let Some(round) = &mut self.reads.round else { return };
         if round.leads.is_none() && round.configuration != configuration {
             round.answered.clear();
-            (round.configuration, round.number) =
-                (configuration, self.replica.questions.number(self.rng.next_u64()));
+            (round.configuration, round.number) = (configuration, self.questions.number(self.rng.next_u64()));
             (round.newest, round.retry_at) = (self.replica.log.last(), self.now);
         }
     }

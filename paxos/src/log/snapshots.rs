@@ -64,7 +64,10 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         chunk: Chunk,
         effects: &mut EffectsOf<H>,
     ) {
-        match self.replica.receive_chunk((from, self.promised.into()), chunk, effects) {
+        let sender = (from, self.promised.into());
+        let received = self.replica.receive_chunk_from(sender, &mut self.snapshot_sender, chunk, effects);
+        let Some(received) = received else { return };
+        match received {
             Received::Outdated if source.is_none() => self.accepted(from, self.replica.commit, effects),
             Received::Other { is_new, .. } if source.is_none() || is_new => self.continue_transfer(effects),
             _ => {}
@@ -74,7 +77,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     /// A follower has stored this much of a snapshot.
     pub(super) fn on_stored(&mut self, slot: usize, at: LogIndex, stored: u64, effects: &mut EffectsOf<H>) {
         let State::Leading(leader) = &mut self.state else { return };
-        if leader.followers.snapshot_stored(slot, at, stored) {
+        if leader.followers.snapshot_stored(slot, at, stored, &self.replica) {
             self.replicate_to(slot, effects);
         }
     }

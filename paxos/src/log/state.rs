@@ -32,6 +32,10 @@ pub struct MultiPaxos<H = Static> {
     /// This node accepts nothing with a lower ballot.
     pub(super) promised: Ballot,
     pub(super) replica: Replica<H>,
+    /// Numbers the questions that this node asks before it reads.
+    pub(super) questions: Questions,
+    /// Who has sent the snapshot that this node is receiving, and in which ballot.
+    pub(super) snapshot_sender: (NodeId, Term),
     pub(super) state: State,
     pub(super) leader: Option<NodeId>,
     /// When the leader was last known to be alive.
@@ -170,6 +174,8 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             config,
             promised,
             replica,
+            questions: Questions::new(stored.hard_state.unwrap_or_default()),
+            snapshot_sender: (NodeId::ZERO, Term::ZERO),
             state: State::Follower,
             leader: None,
             heard_at: None,
@@ -274,7 +280,7 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for MultiPaxos<H> {
     }
 
     fn trust_seed(&mut self) {
-        self.replica.questions = Questions::with_new_seed();
+        self.questions = Questions::with_new_seed();
     }
 
     fn is_idle(&self) -> bool {

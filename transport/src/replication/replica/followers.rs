@@ -215,8 +215,9 @@ impl Followers {
         true
     }
 
-    /// A follower has stored this much of the snapshot at this index. Returns false for an old or repeated answer.
-    pub fn snapshot_stored(&mut self, slot: usize, at: LogIndex, stored: u64) -> bool {
+    /// A follower has stored this much of the snapshot at this index. Returns false for an old or repeated answer. The last parameter
+    /// is part of the released signature.
+    pub fn snapshot_stored<H>(&mut self, slot: usize, at: LogIndex, stored: u64, _: &Replica<H>) -> bool {
         let Some(progress) = self.peers.get_mut(slot) else { return false };
         progress.is_sending_snapshot(at) && progress.snapshot_stored(stored)
     }

@@ -24,10 +24,6 @@ pub struct Replica<H> {
     pub snapshot: Option<SnapshotMeta>,
     /// The snapshot that another node is sending, and how many bytes of it are stored.
     pub receiving: Option<(SnapshotMeta, u64)>,
-    /// Who has sent that snapshot, and in which term.
-    pub(super) receiving_from: (NodeId, Term),
-    /// Numbers the questions that this node asks before it reads.
-    pub questions: Questions,
     /// The entry with the last configuration reported to the caller.
     pub reported_members: Option<Position>,
 }
@@ -57,8 +53,6 @@ impl<H: ConfigurationHistory> Replica<H> {
             log,
             snapshot: None,
             receiving: None,
-            receiving_from: (NodeId::ZERO, Term::ZERO),
-            questions: Questions::new(stored.hard_state.unwrap_or_default()),
             reported_members: None,
         })
     }
@@ -248,20 +242,20 @@ impl<H: ConfigurationHistory> Replica<H> {
     /// the current term and vote.
     pub fn write_before_questions<M, N>(
         &mut self,
+        questions: &mut Questions,
         ballot: impl FnOnce() -> HardState,
         effects: &mut Effects<M, N>,
     ) -> WriteId {
-        if self.questions.replaced_by.is_none() {
+        if questions.replaced_by.is_none() {
             let has_same_ballot = self.writes.ballot == WriteId::ZERO;
             if has_same_ballot {
-                let state = self.questions.counted(ballot());
+                let state = questions.counted(ballot());
                 self.write(effects).hard_state = Some(state);
             }
-            self.questions.replaced_by =
-                Some(if has_same_ballot { self.writes.last } else { self.writes.ballot });
+            questions.replaced_by = Some(if has_same_ballot { self.writes.last } else { self.writes.ballot });
         }
         // Sealed messages leave in their order, so a question waits for the newest write.
-        if self.questions.replaced_by > Some(self.writes.durable) { self.writes.last } else { WriteId::ZERO }
+        if questions.replaced_by > Some(self.writes.durable) { self.writes.last } else { WriteId::ZERO }
     }
 
     /// Sends a message once this write is durable.

@@ -22,20 +22,34 @@ pub enum Received {
     },
     /// Everything in the snapshot is committed here.
     Outdated,
-    /// It arrives late: its sender has already begun to send a later snapshot.
-    Superseded,
     /// No correct node could have sent it.
     Invalid,
 }
 
 impl<H: ConfigurationHistory> Replica<H> {
-    /// `InstallSnapshot` (figure 13), from this node in this term.
-    pub fn receive_chunk<M, N>(
+    /// Like [`receive_chunk`](Self::receive_chunk), from this node in this term. `None` for a chunk that arrives late: its sender has already
+    /// begun to send a later snapshot. `sender` remembers who has sent the snapshot that is being received.
+    pub fn receive_chunk_from<M, N>(
         &mut self,
         from: (NodeId, Term),
+        sender: &mut (NodeId, Term),
         chunk: Chunk,
         effects: &mut Effects<M, N>,
-    ) -> Received {
+    ) -> Option<Received> {
+        let at = chunk.snapshot.at.index;
+        let is_older = self.receiving.as_ref().is_some_and(|(newest, _)| at < newest.at.index);
+        if is_older && at > self.commit && from == *sender {
+            return None;
+        }
+        let received = self.receive_chunk(chunk, effects);
+        if matches!(received, Received::Next | Received::Other { .. }) {
+            *sender = from;
+        }
+        Some(received)
+    }
+
+    /// `InstallSnapshot` (figure 13).
+    pub fn receive_chunk<M, N>(&mut self, chunk: Chunk, effects: &mut Effects<M, N>) -> Received {
         let Chunk { snapshot, offset } = chunk;
         if snapshot.at.index <= self.commit {
             return Received::Outdated;
@@ -43,11 +57,6 @@ impl<H: ConfigurationHistory> Replica<H> {
         if snapshot.at.index.get() >= MAX_INDEX || members_in::<H>(&snapshot).is_err() {
             return Received::Invalid;
         }
-        let is_older = self.receiving.as_ref().is_some_and(|(newest, _)| snapshot.at.index < newest.at.index);
-        if is_older && from == self.receiving_from {
-            return Received::Superseded;
-        }
-        self.receiving_from = from;
         let known = self.receiving.take().filter(|(receiving, _)| *receiving == snapshot);
         let (is_new, stored) = known.map_or((true, 0), |(_, stored)| (false, stored));
         self.receiving = Some((snapshot, stored));
