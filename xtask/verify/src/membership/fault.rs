@@ -221,7 +221,7 @@ synod_plant::faults! {
 
     /// Assumes that a write of an earlier release has seen everything.
     GuessEverything = "guess-everything" breaks "ages decide for a key that has passed through an earlier release"
-        edit("gossip::past::guess", "seen | GUESSED", "seen | u64::MAX");
+        edit("gossip::writes::guess_past", "self.values.seen(&entry.key)", "u64::MAX");
 
     /// Defends a key against the same write again and again.
     DefendForever = "defend-forever" breaks "three writes that beat each other in a cycle settle"
