@@ -210,10 +210,10 @@ synod_plant::faults! {
     OnlyWritersRepeat = "only-writers-repeat" breaks "the later write wins although its writer has left"
         edit("gossip::store::defend", "known.is_after(heard)", "false");
 
-    /// Gives a held write no origin of its own, however long it was held.
-    HeldWithoutOrigin = "held-without-origin"
+    /// Lets a held write seem to have seen every update of the first value that it meets.
+    HeldSeesUpdates = "held-sees-updates"
         breaks "a held write loses against a later one although it meets an older one first"
-        edit("gossip::writes::past_of_held", "Past::origin(&self.options, self.values.floor().0)", "0");
+        edit("gossip::writes::learn_value", "self.past_of_held(&held, &heard)", "Past { origins: heard.past.origins, ..held.past }");
 
     /// Takes an age for exact, although it misses the delay of its messages.
     ExactAges = "exact-ages" breaks "a held write beats one that only the network's delay makes look later"
@@ -223,9 +223,9 @@ synod_plant::faults! {
     GuessEverything = "guess-everything" breaks "ages decide for a key that has passed through an earlier release"
         edit("gossip::writes::guess_past", "self.values.seen(&entry.key)", "u64::MAX");
 
-    /// Defends a key against the same write again and again.
+    /// Defends a key against every other write, again and again.
     DefendForever = "defend-forever" breaks "three writes that beat each other in a cycle settle"
-        edit("gossip::store::defend", "overruled.include(heard.past)", "(overruled.include(heard.past) | true)");
+        edit("gossip::store::defend", "is_later && overruled.include(heard.past)", "!known.is_same_write(heard)");
 
     /// Drops a newcomer's tombstone below the floor at once.
     YoungFloor = "young-floor" breaks "a deletion below the floor loses no other key"
