@@ -35,7 +35,7 @@ use crate::services::backup::restore::take_address;
 use crate::services::backup::server::BackupServer;
 use crate::services::builtin::Builtins;
 use crate::services::dispatch::{
-    Services, compare_states, count_failing_snapshots, count_sessions, guard_watches,
+    Services, compare_states, count_failing_snapshots, count_sessions, guard_watches, purge_when_wanted,
 };
 use crate::services::groups::hosting::kind::Kinds;
 use crate::services::groups::hosting::{GroupServer, Hosting};
@@ -232,6 +232,9 @@ async fn complete(
     };
     lifecycle.spawn(grantor);
     lifecycle.spawn(compare_states(Arc::clone(&log), options.compare_every));
+    if app_type.is_sql {
+        lifecycle.spawn(purge_when_wanted(Arc::clone(group), feed.clone()));
+    }
     lifecycle.spawn(guard_watches(Arc::clone(group), feed));
     lifecycle.spawn(count_sessions(log));
     settle(node, &*started.link.rpc, plan, (!hosts_groups).then_some(catalog), progress).await?;

@@ -7,7 +7,7 @@ use std::any::{Any, TypeId};
 use std::io::Read;
 
 use bytes::Bytes;
-use synod_service::internal::Variants;
+use synod_service::internal::{DetachedQuery, SettingsStep, Variants};
 use synod_service::{App, Diverged, Format, Frozen, Replica, StoreError};
 use synod_transport::ids::LogIndex;
 use synod_transport::log::Entry;
@@ -110,6 +110,15 @@ pub(crate) trait AnyReplica: Service {
 
     fn diverged(&self) -> Option<Diverged>;
 
+    fn settings_step(
+        &self,
+        request: &[u8],
+        free_bytes: u64,
+        may_begin: bool,
+    ) -> Result<SettingsStep, StoreError>;
+
+    fn detach_query(&self, question: &Bytes) -> Option<DetachedQuery>;
+
     /// Freezes only the application, without sessions.
     fn freeze_app_as(&self, format: Format) -> Result<Frozen, StoreError>;
 }
@@ -151,6 +160,24 @@ impl<A: App> AnyReplica for Replica<A> {
         Self::diverged(self)
     }
 
+    fn settings_step(
+        &self,
+        request: &[u8],
+        free_bytes: u64,
+        may_begin: bool,
+    ) -> Result<SettingsStep, StoreError> {
+        // The condition is a constant, so other programs don't compile the call.
+        if A::IS_SQL_APP {
+            Self::settings_step(self, request, free_bytes, may_begin)
+        } else {
+            Ok(SettingsStep::Ready)
+        }
+    }
+
+    fn detach_query(&self, question: &Bytes) -> Option<DetachedQuery> {
+        if A::IS_SQL_APP { Self::detach_query(self, question) } else { None }
+    }
+
     fn freeze_app_as(&self, format: Format) -> Result<Frozen, StoreError> {
         Self::app(self).freeze_as(format)
     }
@@ -171,6 +198,8 @@ pub(crate) struct AppType {
     /// The application's version and command variants, which the node announces to its peers.
     pub(crate) version: fn() -> AppVersion,
     pub(crate) uses_time: bool,
+    /// Whether it has [settings](super::settings), and [detached queries](super::queries).
+    pub(crate) is_sql: bool,
 }
 
 impl AppType {
@@ -188,6 +217,7 @@ impl AppType {
             frees_space: Replica::<A>::frees_space,
             version: || AppVersion { version: A::VERSION, variants: Variants::of::<A::Command>() },
             uses_time: A::USES_TIME,
+            is_sql: A::IS_SQL_APP,
         }
     }
 

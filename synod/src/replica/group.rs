@@ -14,7 +14,9 @@ use tokio::sync::watch;
 
 use super::changes::{Changes, Removal};
 use super::erased::AnyService;
+use super::queries::QueryPlaces;
 use super::requests::Serve;
+use super::settings::SettingsTurn;
 use super::space::Space;
 use super::upkeep::shrinking::Shrinker;
 use super::versions::Versions;
@@ -54,7 +56,9 @@ pub(crate) struct DefaultReplica {
     #[cfg(feature = "process")]
     pub(crate) security: crate::net::security::Security,
     pub(crate) space: Space,
-    pub(super) shrinker: Arc<Shrinker>,
+    pub(crate) queries: QueryPlaces,
+    pub(crate) settings: SettingsTurn,
+    pub(crate) shrinker: Arc<Shrinker>,
     pub(crate) versions: Versions,
     /// Set when another group has written to this node's disk. That advances the node's progress, so that peers recognise an earlier disk image as old.
     pub(crate) other_writes: Arc<AtomicBool>,
@@ -299,8 +303,8 @@ impl Rpc for DefaultReplica {
         match request {
             // A bare service has sessions of its own, if any.
             Request::Call(request) | Request::CallAs { request, .. } => self.propose(request).await,
-            Request::Query(query) => self.query(Consistency::Linearizable, query).await,
-            Request::Stale(query) => self.query(Consistency::Stale, query).await,
+            Request::Query(query) => self.query(Consistency::Linearizable, query, None).await,
+            Request::Stale(query) => self.query(Consistency::Stale, query, None).await,
             Request::Status => Response::Status(self.node_status()),
             Request::Details => Response::cbor(self.details()),
             Request::Snapshot { node } => {

@@ -26,6 +26,8 @@ use super::lifecycle::Lifecycle;
 use super::metrics::{self, meter::ProtocolMeter};
 use super::names::Names;
 use super::priorities::Priorities;
+use super::queries::QueryPlaces;
+use super::settings::SettingsTurn;
 use super::space::Space;
 use super::trace_file::ToFile;
 use super::upkeep::Upkeep;
@@ -276,6 +278,8 @@ impl BoundNode {
             #[cfg(feature = "process")]
             security: Security::of(options),
             space: Space::default(),
+            queries: QueryPlaces::new(self.environment.clone()),
+            settings: SettingsTurn::default(),
             shrinker: Shrinker::new(replica, monitor.clone(), policy, self.environment.clone()),
             versions: Versions::default(),
             other_writes: Arc::default(),

@@ -9,6 +9,7 @@ use synod_service::{Diverged, WatchError};
 use synod_transport::ids::NodeId;
 
 use super::erased::{AnyService, AppType};
+use super::queries::QueryPlaces;
 use crate::net::rpc::Response;
 
 /// How long a watch waits for a change before it gets an empty batch.
@@ -44,14 +45,25 @@ pub(crate) trait Serve: Sync {
         }
     }
 
-    async fn query(&self, consistency: Consistency, query: Bytes) -> Response {
+    /// Answers a query. With an application's type and places, it may run beside the commands.
+    async fn query(
+        &self,
+        consistency: Consistency,
+        query: Bytes,
+        beside: Option<(AppType, &QueryPlaces)>,
+    ) -> Response {
         if is_for_leader(&query) {
             let status = self.handle().status();
             if status.leader != Some(status.id) {
                 return self.redirect(status.leader);
             }
         }
-        self.handle().query(consistency, query).await.map_or_else(|error| self.unread(error), Response::Done)
+        let answer = match beside.filter(|(app, _)| app.is_sql) {
+            // Boxed, so that this future stays small.
+            Some((app, places)) => Box::pin(places.query((self.handle(), app), consistency, query)).await,
+            None => self.handle().query(consistency, query).await,
+        };
+        answer.map_or_else(|error| self.unread(error), Response::Done)
     }
 
     /// The response after a read has failed.

@@ -21,6 +21,8 @@ pub(crate) struct Space {
     /// Whether `state` has a limit. This copy lets a write skip the mutex while there is none.
     is_limited: AtomicBool,
     state: Mutex<State>,
+    /// How far [`free_bytes`](Self::free_bytes) is below the largest number, so that the default is no limit.
+    missing_bytes: AtomicU64,
     /// Whether the shared log has outgrown its part of the disk, and snapshots are shortening it.
     pub(crate) is_crowded: watch::Sender<bool>,
 }
@@ -69,6 +71,15 @@ impl Space {
 
     pub(crate) fn set_group_snapshot_room(&self, room: Option<Arc<AtomicU64>>) {
         self.lock().group_snapshot_room = room;
+    }
+
+    /// The space on this node's disk that commands may use while they run.
+    pub(super) fn free_bytes(&self) -> u64 {
+        u64::MAX - self.missing_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_free_bytes(&self, bytes: u64) {
+        self.missing_bytes.store(u64::MAX - bytes, Ordering::Relaxed);
     }
 
     pub(super) fn limit(&self) -> Option<Limit> {

@@ -172,6 +172,14 @@ impl Versions {
         state.own.is_some() && members.iter().all(|(id, _)| id == changes.id || is_equal(id.get()))
     }
 
+    /// A member that is known to be unable to read this log format.
+    pub(crate) fn older_than(&self, changes: &Changes, format: u8) -> Option<u64> {
+        let (members, state) = (changes.members(), self.lock());
+        let is_older =
+            |(_, program): &(u64, Option<&Program>)| program.is_none_or(|it| it.log_format < format);
+        state.members(&members).find(is_older).map(|(id, _)| id)
+    }
+
     /// Fails with the response to a request that a member is known to be unable to read.
     pub(crate) fn admit<'a>(
         &'a self,

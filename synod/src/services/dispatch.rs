@@ -24,10 +24,12 @@ use crate::replica::erased::migration;
 use crate::replica::group::DefaultReplica;
 use crate::replica::metrics::labels;
 use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve as _};
+use crate::replica::settings::Configured;
 use crate::replica::versions::Needs;
 
 /// How often sessions and failing snapshots are counted.
 const COUNT_INTERVAL: Duration = Duration::from_secs(5);
+const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 
 const NO_GROUPS: &str = "this node hosts no groups; use `NodeBuilder::group_kind` on all nodes";
 
@@ -48,10 +50,12 @@ impl Rpc for Services {
         let answered = match request {
             Request::Call(request) => self.call(None, request).await,
             Request::CallAs { owner, request } => self.call(Some(owner), request).await,
-            query @ Request::Query(_) if self.log.awaits_migration() => match self.log.is_migrated().await {
-                Ok(_) => Ok(self.group.request(query).await),
+            Request::Query(query) if self.log.awaits_migration() => match self.log.is_migrated().await {
+                Ok(_) => Ok(self.query(Consistency::Linearizable, query).await),
                 Err(failure) => Err(failure),
             },
+            Request::Query(query) => Ok(self.query(Consistency::Linearizable, query).await),
+            Request::Stale(query) => Ok(self.query(Consistency::Stale, query).await),
             // Boxed, so that this future stays small.
             Request::Watch { after } => Ok(Box::pin(self.group.watch(&self.feed, after, None)).await),
             Request::Locks(request) => Box::pin(self.locks.request(&request)).await,
@@ -114,7 +118,13 @@ impl Services {
         self.group.space.admit(|| (self.log.app.frees_space)(&request))?;
         // In format version 2, sessions have no owners.
         let is_migrated = (owner.is_some() || self.log.awaits_migration()) && self.log.is_migrated().await?;
+        let (node, app) = (&*self.group, self.log.app);
+        Configured { node, app, feed: &self.feed, turn: &node.settings }.prepare(node, &request).await?;
         Ok(self.group.call(owner.filter(|_| is_migrated), request).await)
+    }
+
+    async fn query(&self, consistency: Consistency, query: Bytes) -> Response {
+        self.group.query(consistency, query, Some((self.log.app, &self.group.queries))).await
     }
 
     fn details(&self) -> NodeDetails {
@@ -164,6 +174,14 @@ pub(crate) async fn compare_states(log: Arc<SharedLog>, every: Duration) {
         if let Some(diverged) = log.group.compare_states(log.app).await {
             tracing::error!(node = %log.group.identity.id, "{diverged}");
         }
+    }
+}
+
+/// Purges the entries from before the first [settings](crate::replica::settings) of the default group.
+pub(crate) async fn purge_when_wanted(group: Arc<DefaultReplica>, feed: Feed) {
+    loop {
+        sleep(PURGE_INTERVAL).await;
+        group.shrinker.replica.purge_if_wanted(&feed).await;
     }
 }
 

@@ -7,7 +7,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::context::{ApplyError, Context, TimerChange, TimerId};
-use crate::query::Queries;
+use crate::query::{Interrupt, Queries};
+use crate::settings::Settings;
 use crate::state::State;
 
 /// A replicated application, such as a job queue.
@@ -151,6 +152,30 @@ pub trait App: State {
 
     /// Answers a read-only command without a log entry, which is cheaper than executing it. `None` if this command isn't read-only.
     fn query(&self, _question: Self::Command) -> Option<Self::Reply> {
+        None
+    }
+
+    /// Whether the next three methods return anything.
+    #[doc(hidden)]
+    const IS_SQL_APP: bool = false;
+
+    /// What a leader writes to the log before its commands.
+    #[doc(hidden)]
+    fn logged_settings(&self) -> Option<&dyn Settings<Self::Command>> {
+        None
+    }
+
+    #[doc(hidden)]
+    fn logged_settings_mut(&mut self) -> Option<&mut dyn Settings<Self::Command>> {
+        None
+    }
+
+    /// The present state, for one typed query that runs on another thread.
+    #[doc(hidden)]
+    fn copy_for_query(&self) -> Option<(Self, Interrupt)>
+    where
+        Self: Sized,
+    {
         None
     }
 }

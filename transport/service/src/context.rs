@@ -84,6 +84,8 @@ impl<A> fmt::Debug for Context<A> {
 pub struct ApplyError {
     pub(crate) is_local: bool,
     pub(crate) cause: String,
+    /// Whether the database has undone the earlier commands of its transaction too.
+    pub(crate) has_rolled_back: bool,
 }
 
 impl ApplyError {
@@ -93,14 +95,19 @@ impl ApplyError {
     /// its leadership, answers no reads and isn't ready. If the state can [roll back](crate::State::rollback), the replica retries until
     /// the command succeeds. Otherwise it waits for a restart.
     pub fn local(cause: impl fmt::Display) -> Self {
-        Self { is_local: true, cause: cause.to_string() }
+        Self { is_local: true, cause: cause.to_string(), has_rolled_back: false }
     }
 
     /// Every replica refuses this command for the same reason, and has left its state unchanged. The client gets
     /// [`CallError::Refused`](crate::CallError::Refused), and watches don't see the command.
     pub fn refused(reason: impl fmt::Display) -> Self {
-        Self { is_local: false, cause: reason.to_string() }
+        Self { is_local: false, cause: reason.to_string(), has_rolled_back: false }
     }
+}
+
+/// Like [`ApplyError::refused`], if the state has lost all commands since its last commit. The replica executes them again.
+pub fn refused_after_rollback(reason: impl fmt::Display) -> ApplyError {
+    ApplyError { has_rolled_back: true, ..ApplyError::refused(reason) }
 }
 
 impl<E: core::error::Error> From<E> for ApplyError {

@@ -75,6 +75,10 @@ impl<A: App> Executor<A> {
             Ok(encoded) => encoded,
             Err(error) if error.is_local => return Err(self.fail_at(index, &error)),
             Err(error) => {
+                if error.has_rolled_back {
+                    self.fail_at(index, &error);
+                    self.recover()?;
+                }
                 *outcome = refused(&error.cause);
                 return Ok(());
             }
@@ -89,6 +93,13 @@ impl<A: App> Executor<A> {
         }
         self.feed.push(index, (format, bytes), (reply, outcome));
         Ok(())
+    }
+
+    pub(crate) fn adopt(&mut self, index: u64, settings: &[u8]) -> Result<(), StoreError> {
+        let Some(own) = self.app.logged_settings_mut() else {
+            return Err(unreadable(index, &"it has the settings of an SQL application"));
+        };
+        own.adopt(settings).map_err(|error| self.fail_at(index, &error))
     }
 
     pub(crate) fn commit(&mut self, applied: u64, notes: &[Note]) -> Result<(), StoreError> {

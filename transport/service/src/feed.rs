@@ -1,4 +1,4 @@
-//! The latest commands that a replica has executed, for watches.
+//! The latest commands that a replica has executed, for watches, and what else a node must know about a replica without waiting for it.
 //!
 //! ```text
 //!  batch:  through u64 │ change …        change:  index u64 │ format u8 │ len u32 │ command │ format u8 │ len u32 │ reply
@@ -9,6 +9,7 @@
 
 use core::fmt;
 use core::future::poll_fn;
+use core::ops::RangeInclusive;
 use core::task::{Context, Poll, Waker, ready};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -53,6 +54,9 @@ struct Events {
     /// How often `set_cut_off` was called. Each call reports one check of the quorum.
     checks: u64,
     is_over: bool,
+    /// See [`Settings::hold_for`](crate::settings::Settings::hold_for).
+    settings_hold_for: Option<RangeInclusive<u64>>,
+    wants_purge: bool,
 }
 
 /// An event without its bytes.
@@ -90,6 +94,25 @@ impl Feed {
         events.is_cut_off = is_cut_off;
         events.checks += 1;
         events.waiting.drain(..).for_each(Waker::wake);
+    }
+
+    /// Whether a leader with this much free space needn't change the application's settings.
+    pub fn settings_hold_for(&self, free_bytes: u64) -> bool {
+        self.lock().settings_hold_for.as_ref().is_some_and(|it| it.contains(&free_bytes))
+    }
+
+    pub(crate) fn set_settings_hold_for(&self, free_bytes: Option<RangeInclusive<u64>>) {
+        self.lock().settings_hold_for = free_bytes;
+    }
+
+    /// Whether the applied entries must leave the log, because a later program might replay them differently.
+    pub fn wants_purge(&self) -> bool {
+        self.lock().wants_purge
+    }
+
+    /// Asks for that purge, or reports it.
+    pub fn set_wants_purge(&self, wants_purge: bool) {
+        self.lock().wants_purge = wants_purge;
     }
 
     /// Waits for an event after this index.

@@ -20,6 +20,7 @@ mod replica;
 mod reply;
 mod request;
 mod sessions;
+mod settings;
 mod slots;
 mod snapshot_head;
 mod state;
@@ -51,13 +52,15 @@ pub mod internal {
     pub use crate::cluster::Backoff;
     pub use crate::codec::stream_own;
     pub use crate::connection::ClientSession;
+    pub use crate::context::refused_after_rollback;
     pub use crate::error::DISK_FULL;
     pub use crate::extension::Extension;
     pub use crate::feed::Feed;
     pub use crate::guard::{guarded_request, is_unmet, take_fence};
-    pub use crate::query::is_for_leader;
+    pub use crate::query::{DetachedQuery, Interrupt, is_for_leader};
     pub use crate::reply::extension_reply;
     pub use crate::request::{extension_request, owned_request};
+    pub use crate::settings::{Settings, SettingsStep};
     pub use crate::snapshot_head::extension_section;
     pub use crate::variants::Variants;
 }

@@ -64,7 +64,7 @@ pub trait Query<A>: Serialize + DeserializeOwned {
     /// The result.
     type Reply: Serialize + DeserializeOwned;
 
-    /// Computes the reply. The replica applies no commands while this runs.
+    /// Computes the reply. The replica applies no commands while this runs, unless its state is in `synod-sqlite`.
     fn run(self, app: &A) -> Self::Reply;
 }
 
@@ -105,8 +105,7 @@ impl<A> Queries<A> {
 
     /// Answers a typed query, or returns `None` for any other request. `index` is that of the last applied command.
     pub(crate) fn answer(&self, app: &A, index: u64, request: &[u8]) -> Option<Bytes> {
-        let [TYPED | FOR_LEADER, len, rest @ ..] = request.strip_prefix(MARK)? else { return None };
-        let (name, query) = rest.split_at_checked(usize::from(*len))?;
+        let (name, query) = split_request(request)?;
         let outcome = match self.handlers.get(name) {
             Some(handler) => handler(app, query),
             None if name.is_empty() => Vec::new(),
@@ -115,8 +114,46 @@ impl<A> Queries<A> {
                 String::from_utf8_lossy(name)
             )),
         };
-        Some([index.to_le_bytes().as_slice(), &outcome].concat().into())
+        Some(reply(index, &outcome))
     }
+
+    /// Like [`answer`](Self::answer), on the copy of the state that `copy` makes.
+    pub(crate) fn detach(
+        &self,
+        copy: impl FnOnce() -> Option<(A, Interrupt)>,
+        index: u64,
+        request: &Bytes,
+    ) -> Option<DetachedQuery>
+    where
+        A: Send + 'static,
+    {
+        let (name, query) = split_request(request)?;
+        let (handler, query) = (*self.handlers.get(name)?, request.slice_ref(query));
+        let (app, interrupt) = copy()?;
+        Some(DetachedQuery { run: Box::new(move || reply(index, &handler(&app, &query))), interrupt })
+    }
+}
+
+/// Makes a query end soon. Any thread can call it, at any time.
+pub type Interrupt = Box<dyn FnOnce() + Send>;
+
+/// A query that runs beside the commands.
+#[allow(missing_debug_implementations, reason = "it has only functions")]
+pub struct DetachedQuery {
+    /// Computes the reply.
+    pub run: Box<dyn FnOnce() -> Bytes + Send>,
+    /// Ends `run` early.
+    pub interrupt: Interrupt,
+}
+
+/// The name and the query.
+fn split_request(request: &[u8]) -> Option<(&[u8], &[u8])> {
+    let [TYPED | FOR_LEADER, len, rest @ ..] = request.strip_prefix(MARK)? else { return None };
+    rest.split_at_checked(usize::from(*len))
+}
+
+fn reply(index: u64, outcome: &[u8]) -> Bytes {
+    [index.to_le_bytes().as_slice(), outcome].concat().into()
 }
 
 impl<A> fmt::Debug for Queries<A> {

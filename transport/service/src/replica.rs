@@ -1,5 +1,9 @@
 //! One node's copy of an [`App`], with the sessions of its clients.
 
+mod answering;
+mod comparing;
+mod configuring;
+
 use std::any::Any;
 use std::io::Read;
 use std::path::Path;
@@ -13,16 +17,16 @@ use synod_transport::store::StoreError;
 use crate::app::App;
 use crate::codec::{Format, Limits, VERSION, with_large_stack};
 use crate::database::{Database, owner_note, take_owner};
-use crate::digest::{Digest, Digests, Diverged, Fingerprint};
+use crate::digest::Digests;
 use crate::executor::{Executor, unreadable};
 use crate::extension::{Extension, Hosted};
 use crate::feed::Feed;
 use crate::guard;
-use crate::panics::catch;
 use crate::query::Queries;
-use crate::reply::{Reply, failure, fenced, outcome, read_outcome};
+use crate::reply::{Reply, fenced, read_outcome};
 use crate::request::{Call, Request};
 use crate::sessions::Sessions;
+use crate::settings::Settings;
 use crate::snapshot_head::{Notes, format_note, freeze, read_head, read_notes, stream_head};
 use crate::state::Note;
 use crate::watch::Watch;
@@ -65,7 +69,7 @@ impl<A: App> Replica<A> {
             executor.timers.take_changes()?;
             executor.feed.restart(last);
         }
-        Ok(Self {
+        let this = Self {
             executor,
             queries: Queries::collect(A::queries)?,
             sessions,
@@ -76,7 +80,9 @@ impl<A: App> Replica<A> {
             database,
             digests: Digests::default(),
             format,
-        })
+        };
+        this.publish_settings();
+        Ok(this)
     }
 
     /// Like [`new`](Self::new), after [`State::open_in`](crate::State::open_in).
@@ -175,26 +181,6 @@ impl<A: App> Replica<A> {
         Watch::new(self.executor.feed.clone(), after)
     }
 
-    /// A request that makes all nodes compute a checksum of their state, and compare the last one. Propose it on the leader from time to
-    /// time, through `Handle::propose` of `synod-node`.
-    pub fn check(&self) -> Bytes {
-        let mut digest = self.digests.newest().unwrap_or_default();
-        if self.format == Format::Postcard {
-            // Omit the layouts, which older nodes can't read. Postcard needs none, because its types can't change unless `VERSION` does.
-            digest.state.layouts.clear();
-        }
-        Request::Check(digest).encode()
-    }
-
-    /// A checksum of the state and the last reply, for simulations. It doesn't depend on the order of hash maps.
-    #[doc(hidden)]
-    pub fn checksum(&self) -> Result<u64, StoreError> {
-        let reply = self.executor.feed.reply_at(self.last);
-        let reply: Option<A::Reply> = reply.and_then(|(format, reply)| read_outcome(format, &reply).ok());
-        let state = self.executor.app.freeze_fingerprint()?()?;
-        Ok(u64::from(state.checksum) << 32 | u64::from(Fingerprint::of(&reply)?.checksum))
-    }
-
     /// A request that executes a command each time it is applied, and needs no session. Propose it on the leader, if the command can be
     /// repeated without harm. [`reply`](Self::reply) reads the result.
     ///
@@ -214,11 +200,6 @@ impl<A: App> Replica<A> {
             (Reply::Done(outcome), format) => read_outcome(format, outcome).ok(),
             _ => None,
         }
-    }
-
-    /// Whether this node's state differs from that of a leader.
-    pub fn diverged(&self) -> Option<Diverged> {
-        self.digests.diverged()
     }
 
     /// Whether a client may send this request, and this version can read it. Check this before you propose it, because a replica that can't
@@ -243,6 +224,7 @@ impl<A: App> Replica<A> {
             | Request::Plain(..)
             | Request::Switch(_)
             | Request::Extension(_)
+            | Request::Settings(_)
             | Request::Stamp(_) => Err("only a node may propose this request".to_owned()),
         }
     }
@@ -312,6 +294,7 @@ impl<A: App> Replica<A> {
                 Ok(Reply::Done(outcome))
             }
             Request::Check(leader) => self.compare(index, &leader).map(|()| Reply::Checked),
+            Request::Settings(settings) => self.adopt(index, settings).map(|()| Reply::Checked),
             Request::Switch(version) => {
                 self.format = Format::with_version(version).map_err(|error| unreadable(index, &error))?;
                 if self.stored.is_some() {
@@ -324,20 +307,6 @@ impl<A: App> Replica<A> {
         }
     }
 
-    /// Compares the leader's last checksum, and begins the next one.
-    fn compare(&mut self, index: u64, leader: &Digest) -> Result<(), StoreError> {
-        self.digests.compare(leader);
-        // Commit first, because a snapshot of a database contains only committed changes.
-        self.commit_changes()?;
-        if !self.digests.is_busy() {
-            match self.app().freeze_fingerprint() {
-                Ok(state) => self.digests.compute(index, A::VERSION, state),
-                Err(error) => tracing::warn!(%error, "can't compare the state with that of other nodes"),
-            }
-        }
-        Ok(())
-    }
-
     fn apply_all(
         &mut self,
         commands: &[Entry],
@@ -346,6 +315,7 @@ impl<A: App> Replica<A> {
     ) -> Result<(), StoreError> {
         let executed = self.execute_all(commands, replies, has_callers);
         self.executor.feed.advance(self.last);
+        self.publish_settings();
         // Commit the entries before the stall, so that a replica that waits for its upgrade keeps no transaction open.
         if matches!(executed, Err(StoreError::Stalled(_)))
             && self.executor.is_intact()
@@ -372,6 +342,9 @@ impl<A: App> Replica<A> {
             let reply = self.execute(entry, &mut outcome)?;
             replies.push(if has_callers { reply.encode(self.format, &mut encoded) } else { Bytes::new() });
             self.last = entry.position.index.get();
+            if self.app().logged_settings().is_some_and(Settings::need_commit) {
+                self.commit_changes()?;
+            }
         }
         self.commit_changes()
     }
@@ -459,23 +432,7 @@ impl<A: App> Service for Replica<A> {
     }
 
     fn query(&self, question: &[u8]) -> Result<Bytes, StoreError> {
-        if let Some(reply) = self.queries.answer(&self.executor.app, self.last, question) {
-            return Ok(reply);
-        }
-        let (format, question) = Format::of(question)?;
-        if format == Format::Cbor && self.format == Format::Postcard {
-            // The cluster still uses postcard. An answer without `MARK` makes the client ask again in postcard.
-            return Ok(Bytes::new());
-        }
-        let answer = match format.decode(question, Limits::MESSAGE) {
-            Ok(question) => catch(|| outcome(format, &self.executor.app.query(question)))
-                .unwrap_or_else(|panic| failure(&format!("`App::query` has panicked: {panic}"))),
-            Err(_) if format == Format::Postcard => {
-                return Err(StoreError::Misuse("this version can't read the question"));
-            }
-            Err(error) => failure(&format!("this version can't read the question: {error}")),
-        };
-        Ok([format.mark(), &answer].concat().into())
+        self.answer(question)
     }
 
     /// The version, the last index and the notes come first, then the state.
@@ -511,6 +468,7 @@ impl<A: App> Service for Replica<A> {
             (self.stored, self.unsaved) = (Some(last), Vec::new());
             self.take_changes()?;
         }
+        self.publish_settings();
         Ok(())
     }
 

@@ -14,10 +14,11 @@
 //! 10 │ len u8 │ owner │ request           one of the above, from an authenticated client. Only the owner of a session can use it
 //! 11 │ after u64 │ since u64 │ wall u64   a leader's stamp, in nanoseconds; fires at most one timer
 //! 12 │ len u8 │ condition │ request       one of the above, if the extension agrees: see `guard.rs`
+//! 13 │ settings                           a change of the application's settings: see `settings.rs`
 //! ```
 //!
 //! A node of format version 2 stops at kinds 4 to 10, so they are proposed only once all members can read them. Kind 11 is proposed
-//! only for an application that uses time.
+//! only for an application that uses time, and kind 13 only once all members read log format 5.
 
 use core::time::Duration;
 
@@ -48,6 +49,7 @@ pub(crate) enum Request<'a> {
     Switch(u8),
     Extension(&'a [u8]),
     Stamp(Stamp),
+    Settings(&'a [u8]),
 }
 
 /// A command in a session.
@@ -111,6 +113,10 @@ impl<'a> Request<'a> {
                 out.put_u8(9);
                 out.extend_from_slice(command);
             }
+            Self::Settings(settings) => {
+                out.put_u8(13);
+                out.extend_from_slice(settings);
+            }
             Self::Check(Digest { index, version, state }) => {
                 out.put_u8(if state.layouts.is_empty() { 2 } else { 6 });
                 out.put_u64_le(
@@ -146,7 +152,7 @@ impl<'a> Request<'a> {
             Self::Call(Call { fence, command, .. }) => {
                 CALL_BYTES + fence.map_or(0, <[u8]>::len) + command.len()
             }
-            Self::Plain(_, command) | Self::Extension(command) => 1 + command.len(),
+            Self::Plain(_, command) | Self::Extension(command) | Self::Settings(command) => 1 + command.len(),
             Self::Stamp(_) => STAMP_BYTES,
             Self::Open | Self::Check(_) | Self::Switch(_) => 0,
         }
@@ -185,6 +191,7 @@ impl<'a> Request<'a> {
                 since: Duration::from_nanos(from.u64()?),
                 wall: Duration::from_nanos(from.u64()?),
             }),
+            13 => Self::Settings(from.rest()),
             value => return Err(WireError::Undefined { field: "request", value: value.into() }),
         };
         if from.0.is_empty() { Ok(request) } else { Err(WireError::Trailing(from.0.len())) }
@@ -257,7 +264,7 @@ mod tests {
 
         #[test]
         fn decoded_requests_encode_to_the_same_bytes(
-            start in 0u8..13, rest in proptest::collection::vec(any::<u8>(), 0..40)
+            start in 0u8..15, rest in proptest::collection::vec(any::<u8>(), 0..40)
         ) {
             let payload = Bytes::from([&[start], rest.as_slice()].concat());
             if let Ok(request) = Request::decode(&payload) {
@@ -270,7 +277,7 @@ mod tests {
                     0 => rest.is_empty(),
                     1 | 4 => rest.len() >= 16,
                     2 => rest.len() == 12,
-                    3 | 5 | 9 => true,
+                    3 | 5 | 9 | 13 => true,
                     6 => rest.len() >= 20 && rest.len() % 8 == 4,
                     7 => rest.len() == 1,
                     11 => rest.len() == 24,

@@ -1,19 +1,25 @@
 //! What the author of an application writes, and the [`App`] that it becomes.
 
 use core::fmt;
+use core::ops::RangeInclusive;
 use std::io::Read;
 use std::path::Path;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use synod_service::internal::{Interrupt, Settings};
 use synod_service::{App, ApplyError, Frozen, Note, Queries, State, StoreError};
 
-use crate::database::{Database, Options};
+use crate::database::Database;
 use crate::error::Error;
+use crate::readers::Lent;
+use crate::schema::Scripts;
+use crate::settings::Options;
 use crate::snapshot;
 use crate::transaction::Transaction;
 
 const DEFAULT_CACHE_BYTES: u64 = 1 << 20;
+const DEFAULT_MAX_STEPS: u64 = 500_000_000;
 
 /// The index and the time of a command, and its timers.
 pub type Context<A> = synod_service::Context<Sqlite<A>>;
@@ -28,10 +34,10 @@ pub trait SqlApp: Sized + Send + 'static {
     /// The statements that set up a new database. Once they have run, their text must not change: add a migration instead.
     const SCHEMA: &'static str;
 
-    /// Later changes of the schema, numbered from 1. Only append to this list.
+    /// Later changes of the schema, numbered from 1. Append to this list, and change only a migration that hasn't succeeded in any group.
     ///
     /// A migration doesn't run when a node starts, but as part of the first command that [needs](Self::schema_version) it. So all replicas
-    /// migrate at the same log entry.
+    /// migrate at the same log entry, and with the SQL that the leader has written to the log.
     const MIGRATIONS: &'static [&'static str] = &[];
 
     /// Executes a command. The result must depend only on the database, the command and the context, so `self` is for constants.
@@ -65,17 +71,30 @@ pub trait SqlApp: Sized + Send + 'static {
 ///
 /// A node opens the database in its data directory. Without a node, call [`State::open_in`] first.
 pub struct Sqlite<A> {
-    app: A,
     options: Options,
-    database: Option<Database>,
+    role: Role<A>,
+}
+
+#[allow(clippy::large_enum_variant, reason = "a replica is the usual case")]
+enum Role<A> {
+    Replica {
+        app: A,
+        database: Option<Database>,
+    },
+    /// The state that one typed query reads, on another thread.
+    Query(Lent),
 }
 
 impl<A: SqlApp> Sqlite<A> {
     /// Wraps an application. This opens nothing yet.
     pub fn new(app: A) -> Self {
-        let (schema, migrations) = (A::SCHEMA, A::MIGRATIONS);
-        let options = Options { schema, migrations, cache_bytes: DEFAULT_CACHE_BYTES, max_bytes: None };
-        Self { app, options, database: None }
+        let options = Options {
+            scripts: Scripts { schema: A::SCHEMA, migrations: A::MIGRATIONS },
+            cache_bytes: DEFAULT_CACHE_BYTES,
+            max_bytes: None,
+            max_steps: DEFAULT_MAX_STEPS,
+        };
+        Self { options, role: Role::Replica { app, database: None } }
     }
 
     /// The size of each connection's page cache. The default is 1 MiB, because a node may have thousands of databases.
@@ -85,20 +104,34 @@ impl<A: SqlApp> Sqlite<A> {
         self
     }
 
-    /// Keeps the database file from growing beyond this size, and so from filling the disk that it shares with the log. A replica that reaches
-    /// the limit stalls, as on a full disk. The default is no limit.
+    /// Keeps the database at about this size, and so from filling the disk that it shares with the log. A command that adds more than fits is
+    /// refused, while reads and deletions go on. The leader's limit holds for all replicas. The default is no limit.
     #[must_use]
     pub fn with_max_bytes(mut self, bytes: u64) -> Self {
         self.options.max_bytes = Some(bytes);
         self
     }
 
-    /// Read-only access for a short query. The replica applies no commands meanwhile.
+    /// How many instructions of SQLite's virtual machine one command may take, with its migrations. A longer one is undone and refused, so that it
+    /// can't hold up its group for ever. The leader's limit holds for all replicas. The default is 500 million, which is enough to write millions of rows.
+    #[must_use]
+    pub fn with_max_steps(mut self, steps: u64) -> Self {
+        self.options.max_steps = steps;
+        self
+    }
+
+    /// Read-only access to the present state.
+    ///
+    /// A typed query runs beside the commands, and its statements fail once its caller has gone. Anywhere else, as in `Node::read`, the replica applies
+    /// no commands meanwhile, and the limit of [`with_max_steps`](Self::with_max_steps) holds.
     ///
     /// # Errors
     /// If the replica is stalled, or this program doesn't know the schema of the database.
     pub fn read(&self) -> Result<&Transaction, Error> {
-        self.database()?.read()
+        match &self.role {
+            Role::Query(lent) => lent.tx(),
+            Role::Replica { .. } => self.database()?.read(),
+        }
     }
 
     /// Read-only access for long queries on another thread. The transaction keeps seeing the present state while commands continue.
@@ -108,15 +141,36 @@ impl<A: SqlApp> Sqlite<A> {
     /// # Errors
     /// Like [`read`](Self::read), or if the connection can't be opened.
     pub fn reader(&self) -> Result<Transaction, Error> {
-        self.database()?.reader()
+        match &self.role {
+            Role::Query(lent) => lent.source.reader(),
+            Role::Replica { .. } => self.database()?.reader(),
+        }
+    }
+}
+
+impl<A> Sqlite<A> {
+    #[cfg(test)]
+    pub(crate) fn with_scripts(mut self, scripts: Scripts) -> Self {
+        self.options.scripts = scripts;
+        self
     }
 
     fn database(&self) -> Result<&Database, Error> {
-        self.database.as_ref().ok_or_else(not_open)
+        match &self.role {
+            Role::Replica { database: Some(database), .. } => Ok(database),
+            _ => Err(not_open()),
+        }
+    }
+
+    fn parts(&mut self) -> Result<(&A, &mut Database), Error> {
+        match &mut self.role {
+            Role::Replica { app, database: Some(database) } => Ok((app, database)),
+            _ => Err(not_open()),
+        }
     }
 
     fn database_mut(&mut self) -> Result<&mut Database, Error> {
-        self.database.as_mut().ok_or_else(not_open)
+        self.parts().map(|(_, database)| database)
     }
 }
 
@@ -128,13 +182,12 @@ impl<A: SqlApp> App for Sqlite<A> {
     const USES_TIME: bool = true;
 
     fn execute(&mut self, command: A::Command, cx: &mut Context<A>) -> Result<A::Reply, ApplyError> {
-        let database = self.database.as_mut().ok_or_else(not_open)?;
+        let (app, database) = self.parts()?;
         let (version, mut command, mut reply) = (A::schema_version(&command), Some(command), None);
-        let executed = database.execute((cx.index(), cx.now()), version, &mut |tx| {
-            reply = command.take().map(|command| self.app.execute(tx, command, cx)).transpose()?;
+        database.execute((cx.index(), cx.now()), version, &mut |tx| {
+            reply = command.take().map(|command| app.execute(tx, command, cx)).transpose()?;
             Ok(())
-        });
-        executed.map_err(Error::into_apply_error)?;
+        })?;
         reply.ok_or_else(|| ApplyError::local("the command wasn't executed"))
     }
 
@@ -145,13 +198,61 @@ impl<A: SqlApp> App for Sqlite<A> {
     fn frees_space(command: &A::Command) -> bool {
         A::frees_space(command)
     }
+
+    const IS_SQL_APP: bool = true;
+
+    fn logged_settings(&self) -> Option<&dyn Settings<A::Command>> {
+        Some(self)
+    }
+
+    fn logged_settings_mut(&mut self) -> Option<&mut dyn Settings<A::Command>> {
+        Some(self)
+    }
+
+    fn copy_for_query(&self) -> Option<(Self, Interrupt)> {
+        // After an error, the query runs on this replica's own connection, which reports the cause if it lasts.
+        let lent = self.database().and_then(Database::lend).ok()?;
+        let interrupt = Box::new(lent.interrupt());
+        Some((Self { options: self.options, role: Role::Query(lent) }, interrupt))
+    }
+}
+
+impl<A: SqlApp> Settings<A::Command> for Sqlite<A> {
+    fn are_logged(&self) -> bool {
+        self.database().is_ok_and(Database::has_settings)
+    }
+
+    fn hold_for(&self) -> Option<RangeInclusive<u64>> {
+        self.database().ok()?.settings_hold_for()
+    }
+
+    fn own(&self, free_bytes: u64) -> Result<Vec<u8>, ApplyError> {
+        Ok(self.database()?.settings(free_bytes)?)
+    }
+
+    fn adopt(&mut self, settings: &[u8]) -> Result<(), ApplyError> {
+        Ok(self.database_mut()?.adopt(settings)?)
+    }
+
+    fn affect(&self, command: Option<&A::Command>) -> bool {
+        let would_migrate =
+            |command| self.database().is_ok_and(|it| it.would_migrate(A::schema_version(command)));
+        command.map_or(!A::MIGRATIONS.is_empty(), would_migrate)
+    }
+
+    fn need_commit(&self) -> bool {
+        self.database().is_ok_and(Database::needs_checkpoint)
+    }
 }
 
 impl<A: SqlApp> State for Sqlite<A> {
     fn open_in(&mut self, directory: &Path) -> Result<(), StoreError> {
         let failed =
             |error: Error| error.during(format_args!("can't open the database in {}", directory.display()));
-        self.database =
+        let Role::Replica { database, .. } = &mut self.role else {
+            return Err(not_open().into_store_error());
+        };
+        *database =
             Some(Database::open(directory, self.options).map_err(|it| failed(it).into_store_error())?);
         Ok(())
     }
@@ -178,13 +279,13 @@ impl<A: SqlApp> State for Sqlite<A> {
     }
 
     fn cannot_apply(&self) -> Option<String> {
-        self.database.as_ref()?.mismatch().map(ToString::to_string)
+        self.database().ok()?.mismatch().map(ToString::to_string)
     }
 }
 
 impl<A> fmt::Debug for Sqlite<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sqlite").field("database", &self.database).finish_non_exhaustive()
+        f.debug_struct("Sqlite").field("database", &self.database().ok()).finish_non_exhaustive()
     }
 }
 

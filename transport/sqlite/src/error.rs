@@ -4,7 +4,7 @@ use core::fmt;
 
 use rusqlite::ffi;
 use serde::{Deserialize, Serialize};
-use synod_service::{ApplyError, StoreError};
+use synod_service::StoreError;
 
 /// Why a statement, a command or a query has failed. It can be part of a query's reply.
 ///
@@ -22,7 +22,7 @@ impl Error {
         Self { is_local: false, code: None, message: reason.to_string() }
     }
 
-    /// Stalls this replica until the command succeeds: see [`ApplyError::local`].
+    /// Stalls this replica until the command succeeds: see [`ApplyError::local`](synod_service::ApplyError::local).
     pub fn local(cause: impl fmt::Display) -> Self {
         Self { is_local: true, code: None, message: cause.to_string() }
     }
@@ -42,16 +42,16 @@ impl Error {
         self.code
     }
 
+    pub(crate) fn is_full(&self) -> bool {
+        self.code == Some(ffi::SQLITE_FULL)
+    }
+
     pub(crate) fn during(self, activity: impl fmt::Display) -> Self {
         Self { message: format!("{activity}: {}", self.message), ..self }
     }
 
     pub(crate) fn into_local(self) -> Self {
         Self { is_local: true, ..self }
-    }
-
-    pub(crate) fn into_apply_error(self) -> ApplyError {
-        if self.is_local { ApplyError::local(self) } else { ApplyError::refused(self) }
     }
 
     pub(crate) fn into_store_error(self) -> StoreError {
@@ -76,8 +76,11 @@ impl From<rusqlite::Error> for Error {
                     | ffi::SQLITE_TOOBIG
                     | ffi::SQLITE_RANGE
                     | ffi::SQLITE_AUTH
+                    // Without a shared cache, only a statement of the same command can hold such a lock.
+                    | ffi::SQLITE_LOCKED
             )
-        ) || matches!(
+        ) || code == Some(ffi::SQLITE_CORRUPT_VTAB) // A full-text index that the application hasn't kept in step with its content.
+        || matches!(
             error,
             E::FromSqlConversionFailure(..)
                 | E::IntegralValueOutOfRange(..)
@@ -93,6 +96,11 @@ impl From<rusqlite::Error> for Error {
                 | E::InvalidColumnType(..)
                 | E::ToSqlConversionFailure(_)
                 | E::MultipleStatement
+                // The application's own closures return these.
+                | E::InvalidQuery
+                | E::StatementChangedRows(_)
+                | E::InvalidFunctionParameterType(..)
+                | E::UserFunctionError(_)
         );
         // Leave out the SQL, as the error of a cached statement does. The text must be equal on all replicas, because a command may store it.
         let message = match error {

@@ -10,6 +10,7 @@ use rusqlite::types::{ToSqlOutput, Value, ValueRef};
 use rusqlite::{Connection, params_from_iter};
 
 use crate::error::Error;
+use crate::growth;
 use crate::guard::Guard;
 
 const MAX_RANDOM_BYTES: usize = 1 << 20;
@@ -54,6 +55,9 @@ pub(crate) fn install(connection: &Connection, guard: &Guard) -> Result<(), Erro
     };
     define(connection, guard, ("random", 0), Box::new(random))?;
     define(connection, guard, ("randomblob", 1), Box::new(random_blob))?;
+    let grow =
+        |guard: &Guard, call: &Context<'_>| guard.grow(call.get(0)?, call.get(1)?).map(|()| Value::Null);
+    define(connection, guard, (growth::FUNCTION, 2), Box::new(grow))?;
     let calendar = Arc::new(Calendar::default());
     for (name, built_in, times) in DATES {
         let calendar = Arc::clone(&calendar);

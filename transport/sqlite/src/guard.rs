@@ -2,11 +2,19 @@
 
 use core::time::Duration;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use rusqlite::Connection;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
+use rusqlite::{Connection, Statement, StatementStatus};
 
 use crate::error::Error;
+use crate::growth::Growth;
+use crate::work::{TICK, Work};
+
+/// The virtual tables whose content is in ordinary tables, and so in snapshots.
+const MODULES: [&str; 4] = ["fts5", "fts5vocab", "rtree", "rtree_i32"];
+/// The pragmas that those read. Their values differ between replicas, so the application can't select them.
+const MODULE_PRAGMAS: [&str; 2] = ["data_version", "page_size"];
 
 /// Who has written the SQL that is running.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -33,6 +41,36 @@ pub(crate) struct Shared {
     pub(crate) denial: Option<String>,
     /// An error that becomes the outcome of the command, whatever the application returns.
     pub(crate) failure: Option<Error>,
+    /// Whether statements are interrupted. `failure` says why, and later errors only follow from that.
+    is_stopped: bool,
+    work: Work,
+    pub(crate) growth: Growth,
+}
+
+impl Shared {
+    /// Keeps the first failure, but a local one takes precedence.
+    fn fail(&mut self, error: &Error) {
+        if !self.is_stopped && self.failure.as_ref().is_none_or(|first| error.is_local() && !first.is_local())
+        {
+            self.failure = Some(error.clone());
+        }
+    }
+
+    fn stop(&mut self, error: &Error) {
+        self.fail(error);
+        self.is_stopped = true;
+    }
+
+    /// Counts a call of the progress handler, and returns whether to interrupt the statement.
+    fn tick(&mut self) -> bool {
+        if self.author == Author::Synod {
+            return false;
+        }
+        if let Err(error) = self.work.tick() {
+            self.stop(&error);
+        }
+        self.is_stopped
+    }
 }
 
 impl Guard {
@@ -52,7 +90,70 @@ impl Guard {
                 guard.fail(&Error::refused(why));
             }
         }))?;
+        let guard = this.clone();
+        connection.progress_handler(TICK.into(), Some(move || guard.lock().tick()))?;
         Ok(this)
+    }
+
+    /// Forgets what earlier commands and queries have left behind. Returns the time since the Unix epoch.
+    pub(crate) fn reset(&self, now: SystemTime, max_steps: Option<u64>) -> Duration {
+        let mut shared = self.lock();
+        (shared.failure, shared.denial, shared.is_stopped) = (None, None, false);
+        (shared.now, shared.work) =
+            (now.duration_since(UNIX_EPOCH).unwrap_or_default(), Work::up_to(max_steps));
+        shared.growth.begin_command();
+        shared.now
+    }
+
+    /// Runs a statement, and counts its steps.
+    pub(crate) fn count<T>(
+        &self,
+        statement: &mut Statement<'_>,
+        run: impl FnOnce(&mut Statement<'_>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let ticks_before = self.lock().work.ticks;
+        let outcome = run(statement);
+        let mut shared = self.lock();
+        let counted = shared.work.add(statement.reset_status(StatementStatus::VmStep), ticks_before);
+        // A local error takes precedence, because it may have changed the count.
+        match counted {
+            Err(error) if !outcome.as_ref().is_err_and(Error::is_local) => {
+                shared.fail(&error);
+                Err(error)
+            }
+            _ => outcome,
+        }
+    }
+
+    /// Counts a row that the application has written. What a virtual table writes later doesn't count, because that depends on the batch.
+    pub(crate) fn grow(&self, bytes: i64, pages: i64) -> Result<(), Error> {
+        let mut shared = self.lock();
+        if shared.author == Author::Synod {
+            return Ok(());
+        }
+        shared.growth.add(bytes, pages).inspect_err(|error| shared.fail(error))
+    }
+
+    /// The outcome of a command that has returned this.
+    pub(crate) fn outcome(&self, executed: Result<(), Error>) -> Result<(), Error> {
+        let mut shared = self.lock();
+        shared.failure.take().map_or(executed, Err).and_then(|()| shared.growth.end_command())
+    }
+
+    /// Interrupts the current statement, and fails all later ones. Any thread can call this.
+    pub(crate) fn stop(&self, why: &Error) {
+        self.lock().stop(why);
+    }
+
+    /// Whether an interruption has ended the connection's transaction.
+    pub(crate) fn has_stopped(&self, connection: &Connection) -> bool {
+        self.lock().is_stopped && connection.is_autocommit()
+    }
+
+    /// The error for a statement that may not begin. A query can go on after an error, but a command can't.
+    pub(crate) fn obstacle(&self, is_command: bool) -> Option<Error> {
+        let shared = self.lock();
+        shared.failure.clone().filter(|_| is_command || shared.is_stopped)
     }
 
     /// Runs SQL of this author.
@@ -60,21 +161,21 @@ impl Guard {
         // Restore the previous author even after a panic, because a node survives a panic in a query.
         let _restore = Restore(self, core::mem::replace(&mut self.lock().author, author));
         run().map_err(|error| {
-            let denial = self.lock().denial.take();
+            let mut shared = self.lock();
+            let denial = shared.denial.take();
+            if shared.is_stopped {
+                return shared.failure.clone().unwrap_or(error);
+            }
             if error.is_local() {
-                self.fail(&error);
+                shared.fail(&error);
                 return error;
             }
             denial.map_or(error, Error::refused)
         })
     }
 
-    /// Keeps the first failure, but a local one takes precedence.
     pub(crate) fn fail(&self, error: &Error) {
-        let failure = &mut self.lock().failure;
-        if failure.as_ref().is_none_or(|first| error.is_local() && !first.is_local()) {
-            *failure = Some(error.clone());
-        }
+        self.lock().fail(error);
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Shared> {
@@ -110,22 +211,45 @@ fn authorize(author: Author, action: AuthAction<'_>) -> Result<(), String> {
         | A::DropTrigger { table_name, .. }
         | A::CreateView { view_name: table_name }
         | A::DropView { view_name: table_name }
+        | A::DropVtable { table_name, .. }
             if is_migration =>
         {
             table_name
         }
         // `CREATE INDEX` and `ADD COLUMN` use these.
         A::Reindex { .. } | A::Pragma { pragma_name: "quick_check", .. } if is_migration => return Ok(()),
+        A::Pragma { pragma_name, pragma_value: None } if MODULE_PRAGMAS.contains(&pragma_name) => {
+            return Ok(());
+        }
+        A::Pragma { pragma_name, .. }
+            if pragma_name.to_ascii_lowercase().starts_with("foreign_key") && is_migration =>
+        {
+            return Err(format!(
+                "PRAGMA {pragma_name} isn't replicated; leave it out, because a script that drops a table runs without foreign keys, and is checked at its end"
+            ));
+        }
         A::Pragma { pragma_name, .. } => return Err(format!("PRAGMA {pragma_name} isn't replicated")),
         A::Transaction { .. } | A::Savepoint { .. } => {
             return Err("transactions and savepoints are managed by Synod".to_owned());
         }
-        A::CreateVtable { .. } => return Err("virtual tables aren't supported".to_owned()),
+        A::CreateVtable { table_name, module_name }
+            if is_migration && MODULES.iter().any(|it| it.eq_ignore_ascii_case(module_name)) =>
+        {
+            table_name
+        }
+        A::CreateVtable { .. } => {
+            return Err(format!("only virtual tables of {} are supported", MODULES.join(", ")));
+        }
         A::Attach { .. } | A::Detach { .. } => return Err("attached databases aren't replicated".to_owned()),
         other => return Err(format!("{other:?} isn't replicated")),
     };
     let starts_with =
         |prefix: &str| table.get(..prefix.len()).is_some_and(|it| it.eq_ignore_ascii_case(prefix));
+    if let Some(pragma) = table.get("pragma_".len()..).filter(|_| starts_with("pragma_")) {
+        if let Some(pragma) = MODULE_PRAGMAS.iter().find(|it| it.eq_ignore_ascii_case(pragma)) {
+            return Err(format!("PRAGMA {pragma} isn't replicated"));
+        }
+    }
     // Changes of the schema read and write SQLite's own tables.
     if starts_with("_synod")
         || table.eq_ignore_ascii_case("dbstat")

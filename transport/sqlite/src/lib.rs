@@ -4,11 +4,20 @@ mod app;
 mod database;
 mod error;
 mod functions;
+mod growth;
 mod guard;
+#[cfg(test)]
+mod histories;
+mod math;
+mod readers;
+mod schema;
+mod settings;
 mod snapshot;
 mod syntax;
 mod table;
+mod temporary;
 mod transaction;
+mod work;
 
 pub use app::{Context, SqlApp, Sqlite};
 pub use error::Error;

@@ -18,9 +18,12 @@ use rusqlite::Connection;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 
 use crate::error::Error;
+use crate::settings;
 use crate::table::{Table, quote};
 
-const MAGIC: &[u8; 9] = b"SYNODSQL\x01";
+const MAGIC: &[u8; 8] = b"SYNODSQL";
+/// A database with [settings](crate::settings) or virtual tables has the second version, which release 2078c7b4 refuses.
+const VERSIONS: [u8; 2] = [1, 2];
 const BUFFER_BYTES: usize = 64 << 10;
 
 const END: u8 = 0;
@@ -40,10 +43,17 @@ const SEQUENCES: &str = "sqlite_sequence";
 /// Writes the dump. An error of `out` keeps its `ErrorKind`, by which a node recognises a full disk.
 pub(crate) fn write(connection: &Connection, out: &mut dyn Write) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
+    let tables = Table::list(connection).map_err(io::Error::other)?;
+    let is_new =
+        tables.iter().any(|it| it.is_virtual) || settings::exist(connection).map_err(io::Error::other)?;
+    let [old, new] = VERSIONS;
     out.write_all(MAGIC)?;
-    for (name, definition) in Table::list(connection).map_err(io::Error::other)? {
-        write_bytes(&mut out, DEFINITION, definition.as_bytes())?;
-        write_rows(connection, &name, &mut out)?;
+    out.write_all(&[if is_new { new } else { old }])?;
+    for table in tables {
+        write_bytes(&mut out, DEFINITION, table.definition.as_bytes())?;
+        if !table.is_virtual {
+            write_rows(connection, &table.name, &mut out)?;
+        }
     }
     write_rows(connection, SEQUENCES, &mut out)?;
     let others = "SELECT sql FROM sqlite_schema WHERE type != 'table' AND sql IS NOT NULL ORDER BY rowid";
@@ -57,20 +67,24 @@ pub(crate) fn write(connection: &Connection, out: &mut dyn Write) -> io::Result<
 /// Replaces all replicated tables. The caller has begun a transaction, and has turned off foreign keys and checks.
 pub(crate) fn restore(connection: &Connection, input: &mut dyn Read) -> Result<(), Error> {
     let input = &mut BufReader::with_capacity(BUFFER_BYTES, input);
-    if read_array(input)? != *MAGIC {
+    if read_array(input)? != *MAGIC || !read_array(input).map(|[version]| VERSIONS.contains(&version))? {
         return Err(Error::local("it isn't from this version of synod-sqlite"));
     }
     for view in strings(connection, "SELECT name FROM sqlite_schema WHERE type = 'view'")? {
         connection.execute(&format!("DROP VIEW {}", quote(&view)), [])?;
     }
-    for (table, _) in Table::list(connection)? {
-        connection.execute(&format!("DROP TABLE {}", quote(&table)), [])?;
+    // A virtual table can be dropped only while the tables behind it exist, and takes them along.
+    let mut tables = Table::list(connection)?;
+    tables.sort_by_key(|it| !it.is_virtual);
+    for table in tables {
+        connection.execute(&format!("DROP TABLE IF EXISTS {}", quote(&table.name)), [])?;
     }
     let (mut insert, mut buffer) = (None, Vec::new());
     loop {
         match (read_array(input)?, &mut insert) {
-            ([END], _) => return Ok(()),
-            ([DEFINITION], _) => drop(connection.execute(read_text(input, &mut buffer)?, [])?),
+            // Virtual tables forget what they have read before their rows arrived.
+            ([END], _) => return Ok(connection.execute_batch("PRAGMA writable_schema = RESET")?),
+            ([DEFINITION], _) => define(connection, read_text(input, &mut buffer)?)?,
             ([TABLE], _) => {
                 let name = read_text(input, &mut buffer)?;
                 if name == SEQUENCES {
@@ -87,6 +101,17 @@ pub(crate) fn restore(connection: &Connection, input: &mut dyn Read) -> Result<(
             ([tag], _) => return Err(Error::local(format!("it has an unexpected record of type {tag}"))),
         }
     }
+}
+
+/// Runs a `CREATE` statement. The tables behind a virtual one have their own definitions in the snapshot.
+fn define(connection: &Connection, sql: &str) -> Result<(), Error> {
+    connection.execute(sql, [])?;
+    if sql.starts_with("CREATE VIRTUAL ") {
+        for behind in Table::list(connection)?.iter().rev().take_while(|it| !it.is_virtual) {
+            connection.execute(&format!("DROP TABLE {}", quote(&behind.name)), [])?;
+        }
+    }
+    Ok(())
 }
 
 fn strings(connection: &Connection, sql: &str) -> rusqlite::Result<Vec<String>> {

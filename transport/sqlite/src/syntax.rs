@@ -46,6 +46,13 @@ pub(crate) fn check_script(sql: &str) -> Result<(), Error> {
     Ok(())
 }
 
+pub(crate) fn drops_table(sql: &str) -> bool {
+    let is = |(first, second): (&str, &str)| {
+        first.eq_ignore_ascii_case("DROP") && second.eq_ignore_ascii_case("TABLE")
+    };
+    Tokens(sql).zip(Tokens(sql).skip(1)).any(is)
+}
+
 /// Words, quoted text and single other characters, without spaces and comments.
 struct Tokens<'a>(&'a str);
 

@@ -17,12 +17,32 @@ pub(crate) struct Table {
     generate: Option<String>,
 }
 
+/// A table in `sqlite_schema`.
+pub(crate) struct Listed {
+    pub(crate) name: String,
+    pub(crate) definition: String,
+    /// Such a table keeps its rows in ordinary ones, which follow it.
+    pub(crate) is_virtual: bool,
+}
+
 impl Table {
-    /// The names and definitions of the replicated tables, oldest first. The notes and the applied index belong to one replica.
-    pub(crate) fn list(connection: &Connection) -> Result<Vec<(String, String)>, Error> {
-        let sql = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB 'sqlite_*'
+    /// The replicated tables, oldest first. The notes and the applied index belong to one replica.
+    pub(crate) fn list(connection: &Connection) -> Result<Vec<Listed>, Error> {
+        let sql = "SELECT name, sql, rootpage = 0 FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB 'sqlite_*'
                    AND name NOT IN ('_synod_notes', '_synod_applied') ORDER BY rowid";
-        Ok(connection.prepare(sql)?.query_map([], |row| row.try_into())?.collect::<Result<_, _>>()?)
+        let mut select = connection.prepare(sql)?;
+        let listed = select.query_map([], |row| {
+            Ok(Listed { name: row.get(0)?, definition: row.get(1)?, is_virtual: row.get(2)? })
+        })?;
+        Ok(listed.collect::<Result<_, _>>()?)
+    }
+
+    /// The tables whose rows stand for the size of the application's data. Behind a virtual table, the others are rewritten all the time.
+    pub(crate) fn growing(connection: &Connection) -> Result<Vec<String>, Error> {
+        let sql = "SELECT name FROM pragma_table_list WHERE schema = 'main' AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_synod*'
+                   AND (type = 'table' OR type = 'shadow' AND (name GLOB '*_content' OR name GLOB '*_docsize' OR name GLOB '*_rowid'))
+                   ORDER BY name";
+        Ok(connection.prepare(sql)?.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?)
     }
 
     pub(crate) fn describe(connection: &Connection, name: &str) -> Result<Self, Error> {

@@ -123,7 +123,7 @@ impl Transaction {
             if !self.is_writable && !statement.readonly() {
                 return Err(Error::refused("a query can't write; send a command"));
             }
-            run(&mut statement)
+            self.guard.count(&mut statement, run)
         })
     }
 
@@ -132,8 +132,8 @@ impl Transaction {
         if self.is_writable && self.connection.is_autocommit() {
             self.guard.fail(&Error::local("SQLite has ended the transaction"));
         }
-        if let Some(failure) = self.guard.lock().failure.as_ref().filter(|_| self.is_writable) {
-            return Err(failure.clone());
+        if let Some(failure) = self.guard.obstacle(self.is_writable) {
+            return Err(failure);
         }
         if sql.trim_start().starts_with(OWN) {
             return Err(Error::refused(format!("the comment {OWN} is reserved")));

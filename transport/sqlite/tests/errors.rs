@@ -59,6 +59,14 @@ fn missing_rows_and_wrong_types_are_deterministic() {
 }
 
 #[test]
+fn an_error_that_a_conversion_makes_up_is_deterministic() {
+    use rusqlite::Error as E;
+    for error in [E::InvalidQuery, E::StatementChangedRows(2), E::UserFunctionError("no".into())] {
+        assert!(!Error::from(error).is_local());
+    }
+}
+
+#[test]
 fn errors_of_the_machine_and_unknown_ones_are_local() {
     let machine = [ffi::SQLITE_BUSY, ffi::SQLITE_FULL, ffi::SQLITE_IOERR_FSYNC, ffi::SQLITE_CORRUPT_INDEX];
     for code in machine.into_iter().chain([ffi::SQLITE_NOMEM, ffi::SQLITE_READONLY, ffi::SQLITE_CANTOPEN, 99])
@@ -112,7 +120,7 @@ fn a_corrupt_database_stalls_although_the_command_swallows_the_error() {
     rig.run("INSERT INTO t VALUES (1, 'a')");
     let sql = "SELECT rootpage FROM sqlite_schema WHERE name = 't'";
     let page: u32 = rig.outsider().query_row(sql, [], |row| row.get(0)).unwrap();
-    let Rig { replica, directory } = rig;
+    let Rig { replica, directory, .. } = rig;
     drop(replica);
     let path = directory.path().join("state.sqlite");
     let mut bytes = fs::read(&path).unwrap();
@@ -162,4 +170,25 @@ fn a_database_of_another_program_is_left_alone() {
     let error = app::<Plain>().open_in(directory.path()).unwrap_err();
     assert!(error.to_string().contains("wasn't created by synod-sqlite"), "{error}");
     assert!(fs::read(&path).unwrap() == before);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn temporary_files_are_next_to_a_database() {
+    let rig = Rig::<Plain>::open(app().with_cache_bytes(0), tempfile::tempdir().unwrap()).unwrap();
+    let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 400) SELECT zeroblob(9000) FROM n ORDER BY -i";
+    let mut open = Vec::new();
+    let list = |_: &rusqlite::Row<'_>| {
+        let files = fs::read_dir("/proc/self/fd")?.filter_map(|it| it.ok()?.path().read_link().ok());
+        open.extend(files.filter(|it| it.to_string_lossy().contains("etilqs_")));
+        Err(Error::refused("seen"))
+    };
+    rig.replica.app().read().unwrap().for_each(sql, [], list).unwrap_err();
+    // The directory may be that of another test's database.
+    let shared =
+        [std::env::temp_dir(), "/var/tmp".into(), "/usr/tmp".into(), std::env::current_dir().unwrap()];
+    assert!(
+        !open.is_empty() && open.iter().all(|file| !shared.iter().any(|it| file.parent() == Some(it))),
+        "{open:?}"
+    );
 }

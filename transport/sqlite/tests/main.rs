@@ -5,7 +5,10 @@ mod cluster;
 mod compat;
 mod determinism;
 mod errors;
+mod groups;
+mod limits;
 mod migrations;
+mod modules;
 #[path = "../../../xtask/kit/nodes/mod.rs"]
 mod nodes;
 mod reads;

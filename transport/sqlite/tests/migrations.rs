@@ -91,6 +91,62 @@ fn tables_can_be_rebuilt() {
     assert!(copy.snapshot() == rig.snapshot());
 }
 
+const FAMILY: &str =
+    "CREATE TABLE parents (k INTEGER PRIMARY KEY); CREATE TABLE plain (k REFERENCES parents);
+    CREATE TABLE cascading (k REFERENCES parents ON DELETE CASCADE)";
+
+schema!(
+    Family,
+    FAMILY,
+    "CREATE TABLE new (k INTEGER PRIMARY KEY, v); INSERT INTO new (k) SELECT k FROM parents WHERE k < 10;
+     drop /* the old one */ table parents; ALTER TABLE new RENAME TO parents"
+);
+
+#[test]
+fn rebuilding_a_table_keeps_the_rows_that_refer_to_it_or_fails() {
+    let mut rig = Rig::<Family>::new().leading();
+    for table in ["parents", "plain", "cascading"] {
+        rig.run(&format!("INSERT INTO {table} VALUES (1), (10)"));
+    }
+    rig.run("DELETE FROM plain WHERE k = 10");
+    let refusal = rig.call(at(1, "SELECT 1")).unwrap_err();
+    assert!(refusal.contains("rows of cascading would refer to missing rows of parents"), "{refusal}");
+    rig.run("DELETE FROM parents WHERE k = 10");
+    assert!(rig.call(at(1, "INSERT INTO plain VALUES (2)")).unwrap_err().contains("FOREIGN KEY"));
+    assert_eq!(rig.call(at(1, "SELECT * FROM parents, plain, cascading")).unwrap(), "1,NULL,1,1");
+}
+
+#[test]
+fn a_rebuild_from_before_the_settings_keeps_its_meaning() {
+    let mut rig = Rig::<Family>::new();
+    rig.run("INSERT INTO parents VALUES (1)");
+    rig.run("INSERT INTO cascading VALUES (1)");
+    assert_eq!(rig.call(at(1, "SELECT count(*) FROM cascading")).unwrap(), "0");
+}
+
+#[test]
+fn a_new_replica_with_another_schema_stalls() {
+    schema!(Edited, "CREATE TABLE t (k INTEGER PRIMARY KEY AUTOINCREMENT, v UNIQUE)");
+    let settings = Rig::<Old>::new().replica.settings(u64::MAX).unwrap().unwrap();
+    let stall = Rig::<Edited>::new().apply(settings.into()).unwrap_err().to_string();
+    assert!(
+        stall.contains("`SqlApp::SCHEMA` differs from the SQL that the group's leader has run"),
+        "{stall}"
+    );
+}
+
+#[test]
+fn a_migration_that_the_log_lacks_is_refused() {
+    let mut follower = Rig::<New>::new();
+    follower.apply(Rig::<Old>::new().replica.settings(u64::MAX).unwrap().unwrap().into()).unwrap();
+    assert!(
+        follower
+            .call(at(1, "SELECT 1"))
+            .unwrap_err()
+            .contains("the leader's program doesn't have migration 1")
+    );
+}
+
 #[test]
 fn an_edited_script_keeps_the_database_closed() {
     schema!(Edited, SCHEMA, "ALTER TABLE t ADD COLUMN price DEFAULT 8");
@@ -118,7 +174,8 @@ fn a_program_with_an_unsafe_migration_does_not_start() {
         "CREATE TEMP TABLE x (y)" => "isn't replicated",
         "CREATE TABLE temp.x (y)" => "replicated",
         "CREATE TRIGGER temp.x AFTER INSERT ON t BEGIN SELECT 1; END" => "replicated",
-        "CREATE VIRTUAL TABLE x USING fts5(y)" => "virtual tables",
+        "CREATE VIRTUAL TABLE x USING fts4(y)" => "virtual tables",
+        "CREATE VIRTUAL TABLE x USING dbstat" => "virtual tables",
         "CREATE TABLE x (rowid, oid, _rowid_)" => "hide its rowid",
         "CREATE INDEX x ON t (date(v))" => "non-deterministic",
         "CREATE TRIGGER x AFTER UPDATE ON _synod_applied BEGIN DELETE FROM t; END" => "reserved",

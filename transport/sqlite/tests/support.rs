@@ -63,6 +63,10 @@ impl<S: Schema> SqlApp for Scripts<S> {
     fn schema_version(script: &Script) -> usize {
         script.version
     }
+
+    fn queries(queries: &mut synod::Queries<Sqlite<Self>>) {
+        queries.add::<crate::groups::Select>();
+    }
 }
 
 pub(crate) fn app<S: Schema>() -> Sqlite<Scripts<S>> {
@@ -87,6 +91,8 @@ pub(crate) fn rows(tx: &Transaction, sql: &str) -> Result<String, Error> {
 pub(crate) struct Rig<S: Schema> {
     pub(crate) replica: Replica<Sqlite<Scripts<S>>>,
     pub(crate) directory: TempDir,
+    /// If set, the replica writes its settings before each batch, as a leader with this much free space does.
+    pub(crate) free_bytes: Option<u64>,
 }
 
 impl<S: Schema> Rig<S> {
@@ -96,7 +102,20 @@ impl<S: Schema> Rig<S> {
 
     pub(crate) fn open(mut app: Sqlite<Scripts<S>>, directory: TempDir) -> Result<Self, StoreError> {
         app.open_in(directory.path())?;
-        Ok(Self { replica: Replica::new(app)?, directory })
+        Ok(Self { replica: Replica::new(app)?, directory, free_bytes: None })
+    }
+
+    pub(crate) fn leading(mut self) -> Self {
+        self.free_bytes = Some(u64::MAX);
+        self.batch(&[]);
+        self
+    }
+
+    /// Applies an entry that has no reply.
+    pub(crate) fn apply(&mut self, payload: Vec<u8>) -> Result<(), StoreError> {
+        let position = Position::new(1, self.replica.last() + 1);
+        self.replica
+            .apply(&[Entry { position, kind: EntryKind::Command, payload: payload.into() }], &mut Vec::new())
     }
 
     pub(crate) fn restart<N: Schema>(self) -> Result<Rig<N>, StoreError> {
@@ -106,6 +125,9 @@ impl<S: Schema> Rig<S> {
 
     /// Applies a batch. Returns the replies, of which a refusal is an error, and why the replica has stalled.
     pub(crate) fn batch(&mut self, scripts: &[Script]) -> (Vec<Result<String, String>>, Option<String>) {
+        while let Some(settings) = self.free_bytes.and_then(|it| self.replica.settings(it).unwrap()) {
+            self.apply(settings.into()).unwrap();
+        }
         let entry = |(script, index)| Entry {
             position: Position::new(1, index),
             kind: EntryKind::Command,
@@ -150,10 +172,7 @@ impl<S: Schema> Rig<S> {
     /// Applies a leader's stamp.
     pub(crate) fn set_time(&mut self, wall: Duration) {
         let stamp = Stamp { after: LogIndex::ZERO, since: Duration::ZERO, wall };
-        let payload = (self.replica.timing().unwrap().encode)(stamp);
-        let entry =
-            Entry { position: Position::new(1, self.replica.last() + 1), kind: EntryKind::Command, payload };
-        self.replica.apply(&[entry], &mut Vec::new()).unwrap();
+        self.apply((self.replica.timing().unwrap().encode)(stamp).into()).unwrap();
     }
 
     pub(crate) fn snapshot(&self) -> Vec<u8> {

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use synod_service::internal::Variants;
 
 /// The newest log format that this version reads. Release d5204a4 reads up to 3, and announces nothing. Format 4 adds the time, and fences in groups.
-pub(crate) const LOG_FORMAT: u8 = 4;
+/// Format 5 adds the settings of SQL applications.
+pub(crate) const LOG_FORMAT: u8 = 5;
 
 /// Limits on the size of an announcement. It omits further kinds, and the lists of variants that don't fit.
 const MAX_KINDS: usize = 128;

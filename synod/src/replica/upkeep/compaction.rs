@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryFutureExt as _};
 use synod_node::{Handle, SnapshotError};
+use synod_service::internal::Feed;
 use synod_transport::store::SnapshotMeta;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -101,6 +102,16 @@ impl Maintained {
         let snapshot = self.handle.snapshot().await?;
         self.stored.purged.fetch_max(through, Relaxed);
         Ok(snapshot)
+    }
+
+    /// Purges the log if the application has asked for that. After a failure, it keeps asking.
+    pub(crate) async fn purge_if_wanted(&self, feed: &Feed) {
+        if feed.wants_purge() {
+            match self.compact(true).await {
+                Ok(_) => feed.set_wants_purge(false),
+                Err(error) => tracing::warn!(group = self.stored.group, %error, "cannot take a snapshot yet"),
+            }
+        }
     }
 
     /// See [`Schedule::poll`].

@@ -41,6 +41,10 @@ pub(super) async fn measure(upkeep: &Upkeep) {
         // The margin keeps a disk at its limit from changing its state all the time.
         let margin = if was_full { reserve / 8 } else { 0 };
         let parts = [reserve, margin, upkeep.monitor.snapshot_room(), group.space.group_snapshot_room()];
+        // A snapshot may take its room at any time, but not the reserve.
+        let snapshots = upkeep.monitor.snapshot_room().saturating_add(group.space.group_snapshot_room());
+        let free_bytes = available.saturating_sub(snapshots).max(available.min(reserve));
+        group.space.set_free_bytes(if size > 0 { free_bytes } else { u64::MAX });
         let (available, needed) = (u128::from(available), parts.into_iter().map(u128::from).sum::<u128>());
         // A file system of size zero doesn't report its space.
         let is_full = (available < needed && size > 0) || upkeep.monitor.is_stalled();

@@ -17,7 +17,7 @@ const PAUSES: (u32, Duration) = (50, Duration::from_millis(20));
 
 /// The default group's replica and its log.
 pub(crate) struct Shrinker {
-    pub(super) replica: Maintained,
+    pub(crate) replica: Maintained,
     monitor: Monitor,
     policy: Policy,
     environment: Environment,

@@ -1,7 +1,7 @@
 //! One replica of a group: its stores, its port and its driver.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use futures_util::FutureExt as _;
@@ -24,6 +24,8 @@ use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::protocol::Protocol;
 use crate::replica::erased::AnyService;
+use crate::replica::queries::QueryPlaces;
+use crate::replica::settings::SettingsTurn;
 use crate::replica::upkeep::compaction::{Maintained, Stored};
 use crate::services::groups::catalog::{CatalogEntry, Key};
 use crate::services::groups::steps::{self, Goal};
@@ -49,6 +51,9 @@ pub(super) struct Replica {
     pub(super) is_preferred: AtomicBool,
     /// The bytes that this replica's requests in progress count against `max_bytes_in_flight`.
     pub(super) bytes_in_flight: AtomicUsize,
+    /// Only a replica of an SQL application needs these.
+    pub(super) queries: OnceLock<QueryPlaces>,
+    pub(super) settings: SettingsTurn,
 }
 
 impl Replica {
@@ -210,6 +215,8 @@ impl Factory {
             is_active: false.into(),
             is_preferred: false.into(),
             bytes_in_flight: 0.into(),
+            queries: OnceLock::new(),
+            settings: SettingsTurn::default(),
         };
         // Only the upkeep gives a reason, when it stops a leader that can't read its log.
         let damage = move |()| {

@@ -20,6 +20,7 @@ use crate::base::metrics::GROUPS_DIVERGED;
 use crate::net::rpc::{Request, Response};
 use crate::replica::erased::AnyService;
 use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve, owned};
+use crate::replica::settings::Configured;
 use crate::replica::versions::Needs;
 use crate::services::builtin::Command;
 use crate::services::groups::catalog::{Assignment, Key};
@@ -96,6 +97,8 @@ impl Host {
                 Needs { request: &request, group: Some(self.kind_and_nodes(replica.key.group())), format_4 };
             self.default.versions.admit(&self.default.changes, needs).await?;
         }
+        let (app, feed, turn) = (replica.kind.app, &replica.feed, &replica.settings);
+        Configured { node: &self.default, app, feed, turn }.prepare(&Hosted(self, replica), &request).await?;
         if let Some((fence, unfenced)) = fenced {
             let (fence, unfenced) = (request.slice_ref(fence), owned(owner.as_deref(), unfenced)?);
             if let Some(response) = Box::pin(self.call_while_held(replica, fence, unfenced)).await? {
@@ -165,7 +168,9 @@ impl Host {
         query: Bytes,
     ) -> Result<Response, Response> {
         let _admitted = self.admit(replica, query.len())?;
-        Ok(Hosted(self, replica).query(consistency, query).await)
+        let places = || replica.queries.get_or_init(|| self.default.queries.sibling());
+        let beside = replica.kind.app.is_sql.then(|| (replica.kind.app, places()));
+        Ok(Hosted(self, replica).query(consistency, query, beside).await)
     }
 
     async fn confirm_leader(&self, replica: &Replica) -> Result<Response, Response> {

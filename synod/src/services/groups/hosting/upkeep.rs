@@ -39,6 +39,8 @@ pub(super) struct Upkeep {
     growth: JoinSet<()>,
     /// Frees garbage.
     shrinking: JoinSet<()>,
+    /// Runs the purges that applications have asked for.
+    purging: JoinSet<()>,
     /// Runs [`hand_over_all`] while the disk is full.
     handover: JoinSet<()>,
     /// When the upkeep has last looked for garbage, and the bytes in all logs then.
@@ -51,7 +53,7 @@ pub(super) struct Upkeep {
 
 impl Upkeep {
     pub(super) fn new(host: Arc<Host>) -> Self {
-        let (compaction, growth, shrinking, handover) = Default::default();
+        let (compaction, growth, shrinking, purging, handover) = Default::default();
         let (seen, looked) = ((u64::MAX, 0), (Instant::now(), 0));
         Self {
             host,
@@ -61,6 +63,7 @@ impl Upkeep {
             seen,
             growth,
             shrinking,
+            purging,
             handover,
             looked,
             is_unsettled: true,
@@ -88,6 +91,7 @@ impl Upkeep {
             || self.host.default.other_stall.borrow().is_some()
         {
             self.look_at_replicas(&node);
+            self.purge_when_wanted();
         }
         gauge!(GROUP_REPLICAS, "node" => node.clone(), "state" => "failed").set(failed as f64);
         gauge!(GROUPS, "node" => node.clone()).set(self.host.catalog.read(|it| it.groups.len()) as f64);
@@ -154,6 +158,21 @@ impl Upkeep {
         });
     }
 
+    /// Purges the entries from before the first [settings](crate::replica::settings) of each group.
+    fn purge_when_wanted(&mut self) {
+        while self.purging.try_join_next().is_some() {}
+        let replicas = self.host.replicas();
+        let wanted = replicas.values().filter(|it| it.kind.app.is_sql && it.feed.wants_purge());
+        let wanted = Vec::from_iter(wanted.map(|it| (it.maintained(), it.feed.clone())));
+        if self.purging.is_empty() && !wanted.is_empty() {
+            self.purging.spawn(async move {
+                for (replica, feed) in wanted {
+                    replica.purge_if_wanted(&feed).await;
+                }
+            });
+        }
+    }
+
     fn look_at_replicas(&self, node: &str) {
         let (mut leading, mut following, mut leaderless, mut awake, mut misplaced) = (0, 0, 0, 0, Vec::new());
         let (mut stalled, replicas) = (BTreeSet::new(), self.host.replicas());
@@ -186,7 +205,13 @@ impl Upkeep {
     }
 
     pub(super) async fn close(&mut self) {
-        for tasks in [&mut self.compaction, &mut self.growth, &mut self.shrinking, &mut self.handover] {
+        for tasks in [
+            &mut self.compaction,
+            &mut self.growth,
+            &mut self.shrinking,
+            &mut self.purging,
+            &mut self.handover,
+        ] {
             tasks.shutdown().await;
         }
     }

@@ -1,0 +1,39 @@
+//! Answers queries, on the replica's thread or beside it.
+
+use bytes::Bytes;
+use synod_transport::store::StoreError;
+
+use super::Replica;
+use crate::app::App;
+use crate::codec::{Format, Limits};
+use crate::panics::catch;
+use crate::query::DetachedQuery;
+use crate::reply::{failure, outcome};
+
+impl<A: App> Replica<A> {
+    /// Prepares a typed query for another thread, if the application can provide a copy of its state for that.
+    #[doc(hidden)]
+    pub fn detach_query(&self, question: &Bytes) -> Option<DetachedQuery> {
+        self.queries.detach(|| self.app().copy_for_query(), self.last, question)
+    }
+
+    pub(super) fn answer(&self, question: &[u8]) -> Result<Bytes, StoreError> {
+        if let Some(reply) = self.queries.answer(&self.executor.app, self.last, question) {
+            return Ok(reply);
+        }
+        let (format, question) = Format::of(question)?;
+        if format == Format::Cbor && self.format == Format::Postcard {
+            // The cluster still uses postcard. An answer without `MARK` makes the client ask again in postcard.
+            return Ok(Bytes::new());
+        }
+        let answer = match format.decode(question, Limits::MESSAGE) {
+            Ok(question) => catch(|| outcome(format, &self.executor.app.query(question)))
+                .unwrap_or_else(|panic| failure(&format!("`App::query` has panicked: {panic}"))),
+            Err(_) if format == Format::Postcard => {
+                return Err(StoreError::Misuse("this version can't read the question"));
+            }
+            Err(error) => failure(&format!("this version can't read the question: {error}")),
+        };
+        Ok([format.mark(), &answer].concat().into())
+    }
+}

@@ -1,0 +1,52 @@
+//! Compares a replica's state with those of the others: see [`digest`](crate::digest).
+
+use bytes::Bytes;
+use synod_transport::store::StoreError;
+
+use super::Replica;
+use crate::app::App;
+use crate::codec::Format;
+use crate::digest::{Digest, Diverged, Fingerprint};
+use crate::reply::read_outcome;
+use crate::request::Request;
+
+impl<A: App> Replica<A> {
+    /// A request that makes all nodes compute a checksum of their state, and compare the last one. Propose it on the leader from time to
+    /// time, through `Handle::propose` of `synod-node`.
+    pub fn check(&self) -> Bytes {
+        let mut digest = self.digests.newest().unwrap_or_default();
+        if self.format == Format::Postcard {
+            // Omit the layouts, which older nodes can't read. Postcard needs none, because its types can't change unless `VERSION` does.
+            digest.state.layouts.clear();
+        }
+        Request::Check(digest).encode()
+    }
+
+    /// A checksum of the state and the last reply, for simulations. It doesn't depend on the order of hash maps.
+    #[doc(hidden)]
+    pub fn checksum(&self) -> Result<u64, StoreError> {
+        let reply = self.executor.feed.reply_at(self.last);
+        let reply: Option<A::Reply> = reply.and_then(|(format, reply)| read_outcome(format, &reply).ok());
+        let state = self.executor.app.freeze_fingerprint()?()?;
+        Ok(u64::from(state.checksum) << 32 | u64::from(Fingerprint::of(&reply)?.checksum))
+    }
+
+    /// Whether this node's state differs from that of a leader.
+    pub fn diverged(&self) -> Option<Diverged> {
+        self.digests.diverged()
+    }
+
+    /// Compares the leader's last checksum, and begins the next one.
+    pub(super) fn compare(&mut self, index: u64, leader: &Digest) -> Result<(), StoreError> {
+        self.digests.compare(leader);
+        // Commit first, because a snapshot of a database contains only committed changes.
+        self.commit_changes()?;
+        if !self.digests.is_busy() {
+            match self.app().freeze_fingerprint() {
+                Ok(state) => self.digests.compute(index, A::VERSION, state),
+                Err(error) => tracing::warn!(%error, "can't compare the state with that of other nodes"),
+            }
+        }
+        Ok(())
+    }
+}

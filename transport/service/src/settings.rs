@@ -1,0 +1,40 @@
+//! Settings that a leader writes to the log, because they decide about commands, and the programs of the replicas may differ in them.
+//!
+//! An SQL application's migrations and limits are such settings. Before a leader proposes a command, it brings them up to date. Each replica
+//! executes a command with the latest settings before it in the log.
+
+use core::ops::RangeInclusive;
+
+use crate::context::ApplyError;
+
+/// The settings of an application with commands of the type `C`. Its state stores those from the log.
+pub trait Settings<C> {
+    /// Whether the log has set any. Until then, each replica uses those of its program, as release 2078c7b4 does.
+    fn are_logged(&self) -> bool;
+
+    /// For which free bytes on its disk this replica has no reason to change the settings in the log. `None` if it always has one.
+    fn hold_for(&self) -> Option<RangeInclusive<u64>>;
+
+    /// The next change towards the settings of this replica.
+    fn own(&self, free_bytes: u64) -> Result<Vec<u8>, ApplyError>;
+
+    /// Applies such a change. The state has no uncommitted commands, and is committed next.
+    fn adopt(&mut self, settings: &[u8]) -> Result<(), ApplyError>;
+
+    /// Whether replicas with different programs could get different results for this command now, or for any command at any time.
+    fn affect(&self, command: Option<&C>) -> bool;
+
+    /// Whether the state must be committed before the next command, to stay within the settings.
+    fn need_commit(&self) -> bool;
+}
+
+/// What a leader has to do about its settings before it proposes a command.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SettingsStep {
+    /// Nothing.
+    Ready,
+    /// Propose this request, and ask again.
+    Propose(bytes::Bytes),
+    /// The command's result may depend on the program of each replica, and the log can't take settings yet.
+    Refuse,
+}

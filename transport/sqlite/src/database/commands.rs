@@ -1,0 +1,128 @@
+//! Executes one command, with the migrations that it needs, in a savepoint of its batch's transaction.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use synod_service::ApplyError;
+use synod_service::internal::refused_after_rollback;
+
+use super::Database;
+use crate::error::Error;
+use crate::schema::{self, Drops};
+use crate::transaction::Transaction;
+use crate::{functions, growth, settings};
+
+type Command<'a> = &'a mut dyn FnMut(&Transaction) -> Result<(), Error>;
+
+impl Database {
+    /// Executes a command, after the migrations up to `version`.
+    pub(crate) fn execute(
+        &mut self,
+        (index, now): (u64, SystemTime),
+        version: usize,
+        command: Command<'_>,
+    ) -> Result<(), ApplyError> {
+        let since_1970 = self.tx.guard.reset(now, self.limits.map(|it| it.max_steps));
+        self.tx.guard.lock().random =
+            functions::mix(index) ^ functions::mix(since_1970.as_secs()).rotate_left(32);
+        // Release 2078c7b4 has no math functions, and gives each command a time.
+        let prepared = self.set_math(self.has_settings() || now == UNIX_EPOCH).map_err(Error::into_local);
+        let Err(error) = prepared.and_then(|()| self.in_savepoint(version, command)) else { return Ok(()) };
+        if !error.is_local() && !self.tx.connection.is_autocommit() {
+            return Err(ApplyError::refused(error));
+        }
+        match self.abandon(error) {
+            error if error.is_local() => Err(ApplyError::local(error)),
+            error => Err(refused_after_rollback(error)),
+        }
+    }
+
+    /// Whether a command of this version would run a migration.
+    pub(crate) fn would_migrate(&self, version: usize) -> bool {
+        version > self.tx.version
+    }
+
+    fn in_savepoint(&mut self, version: usize, command: Command<'_>) -> Result<(), Error> {
+        self.check_usable()?;
+        self.prepare_transaction()
+            .and_then(|()| self.tx.own("/*synod*/ SAVEPOINT command", []))
+            .map_err(Error::into_local)?;
+        let migrates = self.would_migrate(version);
+        self.tx.is_writable = true;
+        let executed = self.migrate(version).and_then(|()| command(&self.tx)).and_then(|()| self.finish());
+        self.tx.is_writable = false;
+        if let Some(error) = executed.as_ref().err().filter(|error| error.is_local()) {
+            self.tx.guard.fail(error);
+        }
+        let executed = self.tx.guard.outcome(executed);
+        match &executed {
+            Ok(()) => {}
+            // SQLite undoes the whole transaction when it stops a write.
+            Err(error) if error.is_local() || self.tx.guard.has_stopped(&self.tx.connection) => {
+                return executed;
+            }
+            Err(_) => {
+                self.tx.own("/*synod*/ ROLLBACK TO command", []).map_err(Error::into_local)?;
+                if migrates {
+                    self.load_schema().map_err(Error::into_local)?;
+                }
+            }
+        }
+        self.tx.own("/*synod*/ RELEASE command", []).map_err(Error::into_local)?;
+        executed
+    }
+
+    fn prepare_transaction(&self) -> Result<(), Error> {
+        if self.tx.connection.is_autocommit() {
+            // On a nearly full disk, SQLite's write-ahead log can't wait for its usual checkpoint.
+            if self.needs_checkpoint() {
+                self.tx.connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |_| Ok(()))?;
+                self.tx.guard.lock().growth.logged_pages = 0;
+            }
+            self.begin()?;
+        }
+        Ok(())
+    }
+
+    /// Makes the errors happen that would otherwise hit a later command, or the commit.
+    fn finish(&self) -> Result<(), Error> {
+        // FTS5 keeps changes in memory until the next savepoint.
+        if self.schema.has_virtual_tables && !self.tx.connection.is_autocommit() {
+            self.tx.own("/*synod*/ SAVEPOINT flush", [])?;
+            self.tx.own("/*synod*/ RELEASE flush", [])?;
+        }
+        // Even an ignored insert can exhaust a sequence. The next insert would stall every replica with `SQLITE_FULL`.
+        let sql = "/*synod*/ SELECT 1 FROM sqlite_sequence WHERE seq = 9223372036854775807";
+        if self.schema.has_sequences && self.tx.connection.prepare_cached(sql)?.exists([])? {
+            return Err(Error::refused(format!(
+                "the rowid {} would exhaust an AUTOINCREMENT column",
+                i64::MAX
+            )));
+        }
+        Ok(())
+    }
+
+    fn migrate(&mut self, version: usize) -> Result<(), Error> {
+        if !self.would_migrate(version) {
+            return Ok(());
+        }
+        let drops = if self.has_settings() { Drops::CheckLater } else { Drops::Cascade };
+        let scripts = (self.tx.version + 1..=version).map(|next| Ok((next, self.script(next)?)));
+        let scripts = scripts.collect::<Result<Vec<_>, Error>>()?;
+        // Stall if the schema would become newer than this program.
+        self.options.scripts.get(version)?;
+        growth::remove_triggers(&self.tx.connection).map_err(Error::into_local)?;
+        scripts.iter().try_for_each(|(next, sql)| schema::run(&self.tx, *next, sql, drops))?;
+        self.load_schema().map_err(Error::into_local)?;
+        self.check_usable()
+    }
+
+    fn script(&self, version: usize) -> Result<String, Error> {
+        if !self.has_settings() {
+            return self.options.scripts.get(version).map(str::to_owned);
+        }
+        let logged = settings::script(&self.tx.connection, version).map_err(Error::into_local)?;
+        logged.ok_or_else(|| {
+            Error::refused(format!("the leader's program doesn't have migration {version}; upgrade it"))
+        })
+    }
+}

@@ -1,0 +1,122 @@
+//! Connections that read a database while commands continue.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use rusqlite::{Connection, OpenFlags};
+
+use crate::error::Error;
+use crate::guard::Guard;
+use crate::math;
+use crate::transaction::Transaction;
+
+/// How to open them.
+#[derive(Clone, Debug)]
+pub(crate) struct Source {
+    pub(crate) path: PathBuf,
+    pub(crate) cache_bytes: u64,
+}
+
+impl Source {
+    /// A connection that keeps seeing the last commit.
+    pub(crate) fn freeze(&self) -> Result<Connection, Error> {
+        let connection = open(&self.path, self.cache_bytes)?;
+        begin(&connection)?;
+        Ok(connection)
+    }
+
+    /// The same, for the application's SQL.
+    pub(crate) fn reader(&self) -> Result<Transaction, Error> {
+        let connection = open(&self.path, self.cache_bytes)?;
+        let (guard, version) = (Guard::install(&connection)?, begin(&connection)?);
+        Ok(Transaction { connection, guard, version, is_writable: false })
+    }
+}
+
+/// The connections for typed queries. Opening one takes longer than most queries, so they are reused. Only one stays while no query runs.
+#[derive(Debug, Default)]
+pub(crate) struct Pool(Arc<Mutex<Idle>>);
+
+#[derive(Debug, Default)]
+struct Idle {
+    readers: Vec<Transaction>,
+    lent: usize,
+}
+
+/// A read transaction that returns its connection to the pool.
+#[derive(Debug)]
+pub(crate) struct Lent {
+    /// Invariant: only `drop` takes it.
+    tx: Option<Transaction>,
+    pub(crate) source: Source,
+    pool: Weak<Mutex<Idle>>,
+    /// The guard of `tx` until it is returned, so that a late interruption can't hit the next query.
+    running: Arc<Mutex<Option<Guard>>>,
+}
+
+impl Pool {
+    pub(crate) fn lend(&self, source: &Source) -> Result<Lent, Error> {
+        let idle = lock(&self.0).readers.pop();
+        let tx = match idle {
+            Some(tx) => Transaction { version: begin(&tx.connection)?, ..tx },
+            None => source.reader()?,
+        };
+        lock(&self.0).lent += 1;
+        let running = Arc::new(Mutex::new(Some(tx.guard.clone())));
+        Ok(Lent { tx: Some(tx), source: source.clone(), pool: Arc::downgrade(&self.0), running })
+    }
+}
+
+impl Lent {
+    pub(crate) fn tx(&self) -> Result<&Transaction, Error> {
+        self.tx.as_ref().ok_or_else(|| Error::local("the query has ended"))
+    }
+
+    /// A function that makes this query's statements fail.
+    pub(crate) fn interrupt(&self) -> impl FnOnce() + Send + use<> {
+        let running = Arc::clone(&self.running);
+        move || {
+            lock(&running).iter().for_each(|it| it.stop(&Error::local("the caller of the query has gone")))
+        }
+    }
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        *lock(&self.running) = None;
+        let Some(pool) = self.pool.upgrade() else { return };
+        // Close a connection that has failed or was stopped, which also ends its transaction.
+        let is_clean = |tx: &Transaction| tx.guard.lock().failure.is_none();
+        let tx = self.tx.take().filter(|tx| is_clean(tx) && tx.own("/*synod*/ ROLLBACK", []).is_ok());
+        let mut idle = lock(&pool);
+        idle.readers.extend(tx);
+        idle.lent -= 1;
+        if idle.lent == 0 {
+            idle.readers.truncate(1);
+        }
+    }
+}
+
+pub(crate) fn set_cache(connection: &Connection, bytes: u64) -> Result<(), Error> {
+    // A negative size is in KiB.
+    Ok(connection.pragma_update(None, "cache_size", -i32::try_from(bytes >> 10).unwrap_or(i32::MAX))?)
+}
+
+fn open(path: &Path, cache_bytes: u64) -> Result<Connection, Error> {
+    let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    let connection = Connection::open_with_flags(path, flags)?;
+    math::install(&connection)?;
+    set_cache(&connection, cache_bytes)?;
+    Ok(connection)
+}
+
+/// Returns the version of the schema. SQLite fixes a transaction's view only with its first read.
+fn begin(connection: &Connection) -> Result<usize, Error> {
+    connection.prepare_cached("/*synod*/ BEGIN")?.execute([])?;
+    let mut select = connection.prepare_cached("/*synod*/ SELECT max(version) FROM _synod_migrations")?;
+    Ok(select.query_row([], |row| row.get(0))?)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,110 @@
+//! A command that exceeds a limit is refused on every replica, and the others go on.
+
+use synod_transport::service::Service as _;
+
+use crate::support::{Plain, Rig, Script, app, rows, schema, script};
+
+const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
+
+fn counting(rows: u32) -> String {
+    format!("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT {rows})")
+}
+
+fn with_steps(steps: u64) -> Rig<Plain> {
+    Rig::open(app().with_max_steps(steps), tempfile::tempdir().unwrap()).unwrap().leading()
+}
+
+#[test]
+fn an_endless_command_is_refused_and_its_batch_is_kept() {
+    let mut rig = with_steps(1000);
+    let swallowing =
+        |sql: String| Script { swallows: true, ..script(&[&sql, "INSERT INTO t VALUES (9, 9)"]) };
+    let (replies, stall) = rig.batch(&[
+        script(&["INSERT INTO t VALUES (1, 'a')"]),
+        swallowing(format!("{ENDLESS} INSERT INTO t SELECT NULL, NULL FROM n WHERE i % 1000 = 0")),
+        script(&["INSERT INTO t VALUES (2, 'b')"]),
+        swallowing(format!("{ENDLESS} SELECT count(*) FROM n")),
+        script(&["INSERT INTO t VALUES (3, 'c')"]),
+    ]);
+    assert_eq!(stall, None);
+    let refused = replies.iter().map(|it| it.as_ref().is_err_and(|why| why.contains("with_max_steps")));
+    assert_eq!(Vec::from_iter(refused), [false, true, false, true, false]);
+    assert_eq!(rig.query("SELECT k FROM t ORDER BY k"), "1;2;3");
+    let endless = rows(rig.replica.app().read().unwrap(), &format!("{ENDLESS} SELECT count(*) FROM n"));
+    assert!(endless.unwrap_err().to_string().contains("with_max_steps"));
+    assert_eq!(rig.run("SELECT count(*) FROM t"), "3");
+}
+
+#[test]
+fn the_limit_is_the_leaders_and_does_not_depend_on_what_a_replica_has_cached() {
+    let (mut warm, mut cold) = (with_steps(500), Rig::<Plain>::new());
+    let mut outcomes = std::collections::BTreeSet::new();
+    for count in 20..40 {
+        let (sql, log) = (format!("{} SELECT count(*) FROM n, t", counting(count)), warm.snapshot());
+        cold.replica.restore(&mut log.as_slice()).unwrap();
+        let insert = script(&["REPLACE INTO t VALUES (1, 1)"]);
+        let replies = warm.batch(&[insert.clone(), script(&[&sql]), script(&[&sql])]).0;
+        assert_eq!([&replies[1], &replies[2]], [&cold.batch(&[insert, script(&[&sql])]).0[1]; 2]);
+        outcomes.insert(replies[1].is_ok());
+    }
+    assert_eq!(outcomes.len(), 2, "the commands are on both sides of the limit");
+}
+
+#[test]
+fn an_entry_from_before_the_settings_has_no_limit() {
+    let mut rig = Rig::<Plain>::open(app().with_max_steps(10), tempfile::tempdir().unwrap()).unwrap();
+    assert_eq!(rig.run(&format!("{} SELECT count(*) FROM n", counting(100))), "100");
+}
+
+#[test]
+fn an_endless_migration_is_refused() {
+    schema!(
+        Endless,
+        "CREATE TABLE t (k)",
+        "WITH RECURSIVE n(k) AS (SELECT k FROM t UNION ALL SELECT k FROM n) DELETE FROM t WHERE k IN (SELECT -k FROM n)"
+    );
+    let mut rig =
+        Rig::<Endless>::open(app().with_max_steps(1000), tempfile::tempdir().unwrap()).unwrap().leading();
+    rig.run("INSERT INTO t VALUES (1)");
+    let refusal = rig.call(Script { version: 1, ..script(&["SELECT 1"]) }).unwrap_err();
+    assert!(refusal.contains("with_max_steps"), "{refusal}");
+    assert_eq!(rig.run("SELECT k FROM t"), "1");
+}
+
+#[test]
+fn a_full_database_refuses_what_adds_to_it() {
+    schema!(Texts, "CREATE TABLE t (k TEXT PRIMARY KEY, v, n) WITHOUT ROWID; CREATE INDEX by_n ON t (n)");
+    for bytes in [700, 2100, 9000] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut rig = Rig::<Texts>::open(app().with_max_bytes(150_000), directory).unwrap().leading();
+        rig.assert_refuses("INSERT INTO t VALUES ('huge', zeroblob(200000), 0)", "with_max_bytes");
+        let insert = |k: u32| script(&[&format!("INSERT INTO t VALUES ({k}, zeroblob({bytes}), {k})")]);
+        let refusal = (0..300).find_map(|k| rig.call(insert(k)).err()).unwrap();
+        assert!(refusal.contains("limit of 150000 bytes"), "{refusal}");
+        let size = "SELECT page_count * 4096 FROM pragma_page_count";
+        let size: u32 = rig.outsider().query_row(size, [], |row| row.get(0)).unwrap();
+        assert!((110_000..=150_000).contains(&size), "{bytes}: {size}");
+
+        rig.assert_refuses("UPDATE t SET v = zeroblob(30000) WHERE n = 0", "with_max_bytes");
+        rig.run("UPDATE t SET n = 1 WHERE n = 0");
+        rig.run("DELETE FROM t WHERE n > 1");
+        rig.call(insert(1000)).unwrap();
+    }
+}
+
+#[test]
+fn on_a_full_disk_a_large_deletion_is_refused_with_advice() {
+    let mut rig = Rig::<Plain>::new().leading();
+    rig.run(&format!("{} INSERT INTO t SELECT i, randomblob(300) FROM n", counting(1000)));
+    rig.free_bytes = Some(1 << 20);
+    rig.assert_refuses("DELETE FROM t WHERE k % 2", "more than 85 rows and index entries; split it up");
+    let log = rig.directory.path().join("state.sqlite-wal");
+    rig.outsider().query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(())).unwrap();
+    let part = script(&["DELETE FROM t WHERE rowid IN (SELECT rowid FROM t WHERE k % 2 LIMIT 40)"]);
+    let (replies, stall) = rig.batch(&vec![part; 13]);
+    assert!(stall.is_none() && replies.iter().all(Result::is_ok), "{replies:?}");
+    assert!(log.metadata().unwrap().len() < 400_000);
+    rig.free_bytes = Some(u64::MAX);
+    assert_eq!(rig.run("SELECT count(*) FROM t"), "500");
+    rig.run("DELETE FROM t WHERE k > 0");
+}
