@@ -42,7 +42,7 @@ use crate::handle::Requests;
 use crate::intake::Intake;
 use crate::options::Options;
 use crate::request::Read;
-use crate::stall::Stall;
+use crate::stall::{Stall, Watchdog};
 use crate::stamps::Stamps;
 use crate::status::Counters;
 use crate::timer::Timer;
@@ -86,6 +86,7 @@ pub struct Driver<M: Machine, S, N, V> {
     /// The last applied entry.
     applied: Position,
     stall: Option<Box<Stall>>,
+    watchdog: Watchdog,
     stamps: Stamps,
     role: (Role, Term, Option<NodeId>),
     counters: Counters,
@@ -145,6 +146,7 @@ where
             committed: Vec::new(),
             applied,
             stall: None,
+            watchdog: Watchdog::default(),
             stamps: Stamps::default(),
             role: (status.role, status.term, status.leader),
             counters: Counters::default(),
@@ -300,6 +302,9 @@ where
         self.intake.answered(self.proposals.answers.len());
         self.requests.proposals.answer(&mut self.proposals.answers);
         if next_turn && !ends_now {
+            if self.service.here().is_some_and(|turn| turn.restore_from.is_none()) {
+                self.watchdog.begin_turn(now);
+            }
             self.service.start();
         }
         Poll::Ready(Ok(Round::Continue))
@@ -479,7 +484,8 @@ where
             status.proposals_in_flight = self.proposals.in_flight();
             status.reads_in_flight = self.reads.in_flight();
             status.counters = self.counters;
-            status.stalled = self.stall.as_ref().map(|stall| stall.unapplied.cause.clone());
+            let cause = self.stall.as_ref().map(|stall| &stall.unapplied.cause);
+            status.stalled = cause.or(self.watchdog.verdict.as_ref()).cloned();
             status.snapshot_failure.clone_from(&self.snapshots.failure);
             if let Some(error) = failed {
                 status.failed = Some(error.to_string());

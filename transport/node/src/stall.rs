@@ -11,6 +11,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause after a failed restore. It is long because a restore may write gigabytes before it fails.
 const LONGEST_RESTORE_PAUSE: Duration = Duration::from_secs(60);
+/// A turn that takes longer is reported as a stall.
+const HANG: Duration = Duration::from_secs(30);
 
 /// What a turn has left undone.
 pub(crate) struct Unapplied {
@@ -52,5 +54,39 @@ impl Stall {
     /// Delays the next handover. Otherwise, if all members stall, they would pass the leadership on without a pause.
     pub(crate) fn resigned(&mut self, now: Instant) {
         self.resign_at = now.plus(LONGEST_PAUSE);
+    }
+}
+
+/// Notices a turn of the service that doesn't end, as with an endless loop in a command or a read. A restore may take any time.
+#[derive(Default)]
+pub(crate) struct Watchdog {
+    /// When the current turn counts as hanging.
+    due: Option<Instant>,
+    pub(crate) verdict: Option<String>,
+}
+
+impl Watchdog {
+    pub(crate) fn begin_turn(&mut self, now: Instant) {
+        self.due = Some(now.plus(HANG));
+    }
+
+    /// Returns whether the turn had counted as hanging.
+    pub(crate) fn end_turn(&mut self) -> bool {
+        self.due = None;
+        self.verdict.take().is_some()
+    }
+
+    pub(crate) fn wake_at(&self) -> Instant {
+        self.due.unwrap_or(Instant::MAX)
+    }
+
+    /// Returns the verdict if it is new. The turn has begun after the entry `applied`.
+    pub(crate) fn check(&mut self, now: Instant, applied: LogIndex) -> Option<&str> {
+        self.due.take_if(|due| *due <= now)?;
+        let seconds = HANG.as_secs();
+        let why = format!(
+            "a command or a read after entry {applied} has been running for over {seconds} s, and may hang"
+        );
+        Some(self.verdict.insert(why))
     }
 }

@@ -27,7 +27,8 @@ pub struct Status {
     pub stopped: bool,
     /// The error that has stopped the node. `None` while it runs, and after a requested stop.
     pub failed: Option<String>,
-    /// Why the service can't apply the next command. The node keeps storing its log and voting meanwhile, and retries.
+    /// Why the service can't apply the next command. The node keeps storing its log and voting meanwhile, and retries. It is also set
+    /// while the service has been busy with one batch of commands and reads for over 30 s.
     pub stalled: Option<String>,
     /// Why the latest attempt to take a snapshot has failed, if it has. The log grows until one succeeds.
     pub snapshot_failure: Option<String>,

@@ -77,6 +77,22 @@ fn start(hub: &Hub, of: u64, service_at: u64, host_at: u64) -> (Handle<Obedient>
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_command_that_hangs_shows_as_a_stall_until_it_ends() {
+    let (handle, _run, open) = start(&Hub::default(), 1, 0, 0);
+    settle().await;
+    let slow = proposing(&handle, "wait");
+    for is_stalled in [false, true] {
+        yield_often().await;
+        tokio::time::advance(Duration::from_secs(16)).await;
+        yield_often().await;
+        assert_eq!(handle.status().stalled.is_some_and(|why| why.contains("may hang")), is_stalled);
+    }
+    drop(open);
+    slow.await.unwrap().unwrap();
+    assert_eq!(handle.status().stalled, None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_blocked_service_delays_neither_heartbeats_nor_proposals() {
     let hub = Hub::default();
     let (handle, _run, open) = start(&hub, 2, 0, 0);

@@ -32,6 +32,9 @@ where
     ) -> Result<bool, NodeError> {
         let Poll::Ready(ended) = self.service.poll(cx) else { return Ok(false) };
         ended?;
+        if self.watchdog.end_turn() {
+            tracing::info!(node = %self.host.machine().id(), "the long command or read has ended");
+        }
         let Some(turn) = self.service.here() else { return Ok(true) };
         let (has_restored, unapplied) = (turn.restore_from.is_some(), turn.unapplied.take());
         self.stamps.observe(turn.service.timing(), || timer.now());
@@ -106,15 +109,19 @@ where
 
     /// When [`prepare_turn`](Self::prepare_turn) or [`act_for_service`](Self::act_for_service) has something to do. A turn that ends wakes the driver itself.
     pub(super) fn service_wakes_at(&self) -> Instant {
-        match &self.stall {
+        self.watchdog.wake_at().min(match &self.stall {
             Some(stall) if self.service.is_here() && !self.snapshots.behind => stall.retry_at,
             Some(_) => Instant::MAX,
             None => self.stamps.wake_at(self.leads()),
-        }
+        })
     }
 
-    /// Hands over the leadership if the service is stalled, and otherwise fires its timers.
+    /// Reports a service that hangs, hands over the leadership if the service is stalled, and otherwise fires its timers.
     pub(super) fn act_for_service(&mut self, now: Instant, timer: &Timer) -> Result<bool, HostError> {
+        if let Some(why) = self.watchdog.check(now, self.applied.index) {
+            tracing::error!(node = %self.host.machine().id(), "the replica is stalled: {why}");
+            return Ok(true);
+        }
         let leads = self.leads();
         if !self.host.has_room() {
             return Ok(false);
