@@ -9,6 +9,7 @@ pub(crate) const TERM: &str = "synod_term";
 pub(crate) const COMMIT_INDEX: &str = "synod_commit_index";
 pub(crate) const APPLIED_INDEX: &str = "synod_applied_index";
 pub(crate) const STALLED: &str = "synod_stalled";
+pub(crate) const TIMERS_REFUSED: &str = "synod_timers_refused_total";
 pub(crate) const FOLLOWER_LAG: &str = "synod_follower_lag_entries";
 pub(crate) const COMMIT_DURATION: &str = "synod_commit_duration_seconds";
 pub(crate) const FSYNC_DURATION: &str = "synod_fsync_duration_seconds";
@@ -69,6 +70,7 @@ const GAUGES: &[(&str, &str)] = &[
 
 const COUNTERS: &[(&str, &str)] = &[
     (LEADER_CHANGES, "Terms in which this node has seen a leader."),
+    (TIMERS_REFUSED, "Commands of timers that the replicas on this node have refused."),
     (SNAPSHOTS, "Snapshots that were taken or received."),
     (SNAPSHOT_BYTES, "Bytes of the snapshots that were taken or received."),
     (SCRUB_BYTES, "Bytes of logs and snapshots that the scrub has verified."),

@@ -35,7 +35,7 @@ use crate::services::backup::restore::take_address;
 use crate::services::backup::server::BackupServer;
 use crate::services::builtin::Builtins;
 use crate::services::dispatch::{
-    Services, compare_states, count_failing_snapshots, count_sessions, guard_watches, purge_when_wanted,
+    Services, compare_states, count_failures, count_sessions, guard_watches, purge_when_wanted,
 };
 use crate::services::groups::hosting::kind::Kinds;
 use crate::services::groups::hosting::{GroupServer, Hosting};
@@ -224,7 +224,7 @@ async fn complete(
         feed: feed.clone(),
         environment: environment.clone(),
     });
-    lifecycle.spawn(count_failing_snapshots(Arc::clone(&services)));
+    lifecycle.spawn(count_failures(Arc::clone(&services)));
     let started = RunningNode {
         #[cfg(feature = "http")]
         hosts_groups,

@@ -18,7 +18,7 @@ use super::redundancy::Surveyor;
 use super::shared_log::SharedLog;
 use crate::base::environment::Environment;
 use crate::base::message::program::NodeDetails;
-use crate::base::metrics::SNAPSHOTS_FAILING;
+use crate::base::metrics::{SNAPSHOTS_FAILING, TIMERS_REFUSED};
 use crate::net::rpc::{Request, Response, Rpc};
 use crate::replica::erased::migration;
 use crate::replica::group::DefaultReplica;
@@ -196,9 +196,11 @@ pub(crate) async fn count_sessions(log: Arc<SharedLog>) {
     }
 }
 
-/// Reports how many replicas fail to take snapshots.
-pub(crate) async fn count_failing_snapshots(services: Arc<Services>) {
+/// Reports how many replicas fail to take snapshots, and how many timers the default group has refused.
+pub(crate) async fn count_failures(services: Arc<Services>) {
     loop {
+        metrics::counter!(TIMERS_REFUSED, labels(services.group.identity))
+            .increment(services.feed.take_refused_timers());
         metrics::gauge!(SNAPSHOTS_FAILING, labels(services.group.identity))
             .set(services.details().failing_snapshots as f64);
         sleep(COUNT_INTERVAL).await;

@@ -195,7 +195,14 @@ impl<A: App> Context<A> {
     /// can't be encoded stops the node, as a panic does.
     pub fn schedule(&mut self, delay: Duration, command: &A::Command) -> TimerId {
         let () = Self::HAS_TIME;
-        self.add_timer(delay, self.moment.format.encode_command(command))
+        self.add_timer(delay, self.moment.format.encode_command(command), false)
+    }
+
+    /// Like [`schedule`](Self::schedule), but the timer is also set if this command is refused afterwards. Call it first in a recurring job, so that
+    /// one failed run doesn't end the job.
+    pub fn schedule_next(&mut self, delay: Duration, command: &A::Command) -> TimerId {
+        let () = Self::HAS_TIME;
+        self.add_timer(delay, self.moment.format.encode_command(command), true)
     }
 
     /// Cancels a timer. Nothing happens if it has already fired or was cancelled.

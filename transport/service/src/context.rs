@@ -11,7 +11,7 @@ use crate::codec::{CodecError, Format};
 
 /// The log index, the time and the timers as one command sees them. They are the same on all replicas: see [`App::execute`](crate::App::execute).
 ///
-/// Timers change only if the command succeeds. A program that uses the time or a timer doesn't build unless it sets
+/// Timers change only if the command succeeds, except with [`schedule_next`](Self::schedule_next). A program that uses the time or a timer doesn't build unless it sets
 /// [`App::USES_TIME`](crate::App::USES_TIME).
 pub struct Context<A> {
     pub(crate) moment: Moment,
@@ -31,7 +31,7 @@ pub(crate) struct Moment {
 }
 
 pub(crate) enum TimerChange {
-    Schedule { delay: Duration, command: Result<Vec<u8>, CodecError> },
+    Schedule { delay: Duration, command: Result<Vec<u8>, CodecError>, outlasts_refusal: bool },
     Cancel(TimerId),
 }
 
@@ -66,8 +66,13 @@ impl<A> Context<A> {
         UNIX_EPOCH + self.moment.wall
     }
 
-    pub(crate) fn add_timer(&mut self, delay: Duration, command: Result<Vec<u8>, CodecError>) -> TimerId {
-        self.changes.push(TimerChange::Schedule { delay, command });
+    pub(crate) fn add_timer(
+        &mut self,
+        delay: Duration,
+        command: Result<Vec<u8>, CodecError>,
+        outlasts_refusal: bool,
+    ) -> TimerId {
+        self.changes.push(TimerChange::Schedule { delay, command, outlasts_refusal });
         self.moment.next_timer += 1;
         TimerId(self.moment.next_timer - 1)
     }

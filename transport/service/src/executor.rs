@@ -9,7 +9,7 @@ use synod_transport::store::StoreError;
 
 use crate::app::App;
 use crate::codec::Format;
-use crate::context::{ApplyError, Context, Moment};
+use crate::context::{ApplyError, Context, Moment, TimerChange};
 use crate::feed::Feed;
 use crate::panics::catch;
 use crate::reply::{failure, outcome_in, refused};
@@ -56,17 +56,18 @@ impl<A: App> Executor<A> {
     }
 
     /// Executes a command, and fills the empty buffer with the outcome in the format `reply`. `cluster` is the format of new timers.
+    /// Returns the reason of a refusal.
     pub(crate) fn run(
         &mut self,
         command: Command<'_, A>,
         (reply, cluster): (Format, Format),
         outcome: &mut Vec<u8>,
-    ) -> Result<(), StoreError> {
+    ) -> Result<Option<String>, StoreError> {
         let Command { index, format, bytes, decoded } = command;
         let Some(decoded) = decoded else {
             tracing::warn!("skipped the command in entry {index}");
             *outcome = failure(&format!("an operator has skipped the command in entry {index}"));
-            return Ok(());
+            return Ok(None);
         };
         let moment = self.timers.moment(index, cluster);
         let (mut cx, buffer) = (Context::new(moment), core::mem::take(outcome));
@@ -80,19 +81,18 @@ impl<A: App> Executor<A> {
                     self.recover()?;
                 }
                 *outcome = refused(&error.cause);
-                return Ok(());
+                cx.changes.retain(|it| matches!(it, TimerChange::Schedule { outlasts_refusal: true, .. }));
+                return change_timers(&mut self.timers, cx.changes, moment).map(|()| Some(error.cause));
             }
         };
-        for change in cx.changes {
-            let unfit =
-                |error| panicked(index, &format!("a timer can't be encoded: {}", cluster.advise(&error)));
-            self.timers.change(change, cluster).map_err(unfit)?;
+        if !cx.changes.is_empty() {
+            change_timers(&mut self.timers, cx.changes, moment)?;
         }
         if let Some(uncommitted) = &mut self.uncommitted {
             uncommitted.push((moment, format, bytes.to_vec()));
         }
         self.feed.push(index, (format, bytes), (reply, outcome));
-        Ok(())
+        Ok(None)
     }
 
     pub(crate) fn adopt(&mut self, index: u64, settings: &[u8]) -> Result<(), StoreError> {
@@ -175,6 +175,12 @@ impl<A: App> Executor<A> {
         self.failure = Some(why.clone());
         StoreError::Stalled(why)
     }
+}
+
+fn change_timers(timers: &mut Timers, changes: Vec<TimerChange>, moment: Moment) -> Result<(), StoreError> {
+    let Moment { index, format, .. } = moment;
+    let unfit = |error| panicked(index, &format!("a timer can't be encoded: {}", format.advise(&error)));
+    changes.into_iter().try_for_each(|change| timers.change(change, format).map_err(unfit))
 }
 
 /// The error for an entry that this version can't decode. The state is intact, so the replica stalls until it is upgraded instead of stopping.

@@ -57,6 +57,7 @@ struct Events {
     /// See [`Settings::hold_for`](crate::settings::Settings::hold_for).
     settings_hold_for: Option<RangeInclusive<u64>>,
     wants_purge: bool,
+    refused_timers: u64,
 }
 
 /// An event without its bytes.
@@ -113,6 +114,17 @@ impl Feed {
     /// Asks for that purge, or reports it.
     pub fn set_wants_purge(&self, wants_purge: bool) {
         self.lock().wants_purge = wants_purge;
+    }
+
+    /// How many commands of timers were refused since the last call.
+    pub fn take_refused_timers(&self) -> u64 {
+        core::mem::take(&mut self.lock().refused_timers)
+    }
+
+    /// No client learns of such a refusal.
+    pub(crate) fn report_refused_timer(&self, id: u64, index: u64, why: &str) {
+        tracing::warn!(timer = id, entry = index, ?why, "the command of a timer was refused");
+        self.lock().refused_timers += 1;
     }
 
     /// Waits for an event after this index.

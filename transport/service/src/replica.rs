@@ -270,7 +270,7 @@ impl<A: App> Replica<A> {
                     fence.map_or(Ok(true), |fence| self.extension.get().map(|it| it.admits(fence)))?;
                 self.sessions.once(index, (client, slot, number), outcome, |outcome| {
                     if is_admitted {
-                        return self.executor.run(command, (format, self.format), outcome);
+                        return self.executor.run(command, (format, self.format), outcome).map(drop);
                     }
                     *outcome = fenced();
                     Ok(())
@@ -284,7 +284,9 @@ impl<A: App> Replica<A> {
             Request::Stamp(stamp) => {
                 if let Some((id, timer)) = self.executor.timers.advance(index, stamp) {
                     let command = self.executor.read(index, timer.format, &timer.command)?;
-                    self.executor.run(command, (self.format, self.format), outcome)?;
+                    if let Some(why) = self.executor.run(command, (self.format, self.format), outcome)? {
+                        self.executor.feed.report_refused_timer(id, index, &why);
+                    }
                     self.executor.timers.remove(id);
                 }
                 Ok(Reply::Checked)

@@ -90,7 +90,7 @@ impl Timers {
     /// Makes a change that a command has asked for.
     pub(crate) fn change(&mut self, change: TimerChange, format: Format) -> Result<(), CodecError> {
         match change {
-            TimerChange::Schedule { delay, command } => {
+            TimerChange::Schedule { delay, command, .. } => {
                 let due = self.stored.clock.elapsed.saturating_add(nanos(delay));
                 self.stored.clock.last_id += 1;
                 self.note_change(0);

@@ -43,6 +43,8 @@ pub(crate) enum Command {
     AddAfter(u64, u64),
     Cancel(u64),
     Refuse,
+    /// Runs every ten seconds, and is refused at odd tens.
+    Job,
 }
 
 impl<const TIMED: bool> Table<TIMED> {
@@ -75,6 +77,14 @@ impl App for Table {
                 self.rows.push((timer.get(), now));
             }
             Command::Cancel(timer) => cx.cancel(TimerId::new(timer)),
+            Command::Job => {
+                cx.schedule_next(Duration::from_secs(10), &Command::Job);
+                if now % 20 == 10 {
+                    cx.schedule(Duration::ZERO, &Command::Add(0));
+                    return Err(ApplyError::refused("odd"));
+                }
+                self.rows.push((0, now));
+            }
             Command::Refuse => {
                 cx.schedule(Duration::ZERO, &Command::Add(0));
                 return Err(ApplyError::refused("no"));
@@ -170,6 +180,15 @@ fn rows_after(payloads: impl IntoIterator<Item = Bytes>) -> Vec<(u64, u64)> {
     let mut replica = replica(&[]);
     apply(&mut replica, &log(payloads));
     replica.app().content().rows
+}
+
+#[test]
+fn a_recurring_job_goes_on_after_a_refusal_which_is_counted() {
+    let mut replica = replica(&[]);
+    let runs = [1, 3, 4, 5].into_iter().zip(1..).map(|(after, tens)| stamp(after, 10, tens * 10));
+    apply(&mut replica, &log([stamp(0, 0, 0), plain(&Command::Job)].into_iter().chain(runs)));
+    assert_eq!(replica.app().content().rows, [(0, 0), (0, 20), (0, 40)]);
+    assert_eq!(replica.feed().take_refused_timers(), 2);
 }
 
 fn mixed_log() -> Vec<Entry> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError};
 
-use metrics::gauge;
+use metrics::{counter, gauge};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -13,7 +13,8 @@ use super::handover::hand_over_all;
 use super::host::Host;
 use super::kind::WATCH_BYTES;
 use super::replica::Factory;
-use crate::base::metrics::{GROUP_LOG_BYTES, GROUP_REPLICAS, GROUPS, GROUPS_AWAKE};
+use crate::base::metrics::{GROUP_LOG_BYTES, GROUP_REPLICAS, GROUPS, GROUPS_AWAKE, TIMERS_REFUSED};
+use crate::replica::metrics::labels;
 use crate::replica::upkeep::ReplicaSet;
 use crate::replica::upkeep::compaction::{Maintained, compact_all, compact_small};
 use crate::replica::upkeep::garbage::{Due, IDLE_AFTER, MIN_BYTES, Policy};
@@ -175,7 +176,7 @@ impl Upkeep {
 
     fn look_at_replicas(&self, node: &str) {
         let (mut leading, mut following, mut leaderless, mut awake, mut misplaced) = (0, 0, 0, 0, Vec::new());
-        let (mut stalled, replicas) = (BTreeSet::new(), self.host.replicas());
+        let (mut stalled, mut refused_timers, replicas) = (BTreeSet::new(), 0, self.host.replicas());
         let largest = replicas.values().max_by_key(|it| it.stored.snapshot_bytes());
         self.host.default.space.set_group_snapshot_room(largest.map(|it| Arc::clone(&it.snapshot_room)));
         for replica in replicas.values() {
@@ -190,6 +191,7 @@ impl Upkeep {
             if replica.leads() && !replica.is_preferred.load(Relaxed) {
                 misplaced.push(replica.key);
             }
+            refused_timers += replica.feed.take_refused_timers();
             if self.turn == 0 {
                 replica.feed.trim(if shown.has_worked.swap(false, Relaxed) { WATCH_BYTES } else { 0 });
             }
@@ -201,6 +203,7 @@ impl Upkeep {
         for (state, count) in [("leading", leading), ("following", following), ("leaderless", leaderless)] {
             gauge!(GROUP_REPLICAS, "node" => node.to_owned(), "state" => state).set(f64::from(count));
         }
+        counter!(TIMERS_REFUSED, labels(self.host.identity)).increment(refused_timers);
         gauge!(GROUPS_AWAKE, "node" => node.to_owned()).set(f64::from(awake));
     }
 
