@@ -82,8 +82,12 @@ impl Test {
         let opera = self.cluster.remote().groups().open::<Sqlite<Venue>>("opera").await.unwrap();
         let hold = Command::Hold { seat: 5000, customer: "x".repeat(400_000), ttl: Duration::from_secs(1) };
         self.recovers("a restart").await;
-        opera.call(&hold).await.unwrap();
-        self.stalls(1, "disk is full").await;
+        // The leader's limit holds for all replicas, so the outcome depends on who leads, and nobody stalls.
+        match opera.call(&hold).await {
+            Ok(_) => {}
+            Err(refusal) => assert!(refusal.to_string().contains("with_max_bytes"), "{refusal}"),
+        }
+        self.recovers("a command beyond one node's limit").await;
         self.cluster.kill(1).await;
         self.cluster.start(1, Program::Version1).await;
         self.recovers("a full database").await;

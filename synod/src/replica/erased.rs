@@ -5,6 +5,7 @@
 
 use std::any::{Any, TypeId};
 use std::io::Read;
+use std::task::Poll;
 
 use bytes::Bytes;
 use synod_service::internal::{DetachedQuery, SettingsStep, Variants};
@@ -117,7 +118,7 @@ pub(crate) trait AnyReplica: Service {
         may_begin: bool,
     ) -> Result<SettingsStep, StoreError>;
 
-    fn detach_query(&self, question: &Bytes) -> Option<DetachedQuery>;
+    fn detach_query(&self, question: &Bytes) -> Poll<Option<DetachedQuery>>;
 
     /// Freezes only the application, without sessions.
     fn freeze_app_as(&self, format: Format) -> Result<Frozen, StoreError>;
@@ -174,8 +175,8 @@ impl<A: App> AnyReplica for Replica<A> {
         }
     }
 
-    fn detach_query(&self, question: &Bytes) -> Option<DetachedQuery> {
-        if A::IS_SQL_APP { Self::detach_query(self, question) } else { None }
+    fn detach_query(&self, question: &Bytes) -> Poll<Option<DetachedQuery>> {
+        if A::IS_SQL_APP { Self::detach_query(self, question) } else { Poll::Ready(None) }
     }
 
     fn freeze_app_as(&self, format: Format) -> Result<Frozen, StoreError> {

@@ -1,6 +1,7 @@
 //! Runs the typed queries of an SQL application beside its commands, and ends them when their callers have gone.
 
 use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::Bytes;
 use synod_node::{Consistency, Handle, ReadError};
@@ -12,7 +13,7 @@ use super::erased::{AnyService, AppType};
 use crate::base::environment::Environment;
 
 /// How many queries run at once, each with a thread and a connection: on one replica, and on all replicas of a node. Further ones wait.
-const PER_REPLICA: usize = 8;
+const PER_REPLICA: u8 = 8;
 const PER_NODE: usize = 64;
 
 /// The places for the running queries of one replica.
@@ -29,7 +30,7 @@ impl QueryPlaces {
     /// For the first replica of a node.
     pub(crate) fn new(environment: Environment) -> Self {
         Self {
-            own: Arc::new(Semaphore::new(PER_REPLICA)),
+            own: Arc::new(Semaphore::new(PER_REPLICA.into())),
             node: Arc::new(Semaphore::new(PER_NODE)),
             environment,
         }
@@ -51,19 +52,26 @@ impl QueryPlaces {
             // Confirm the read before waiting for a place, so that all waiting queries share the round trips.
             handle.read(std::mem::replace(&mut consistency, Consistency::Stale), |_| ()).await?;
         }
-        let place = self.place().await.ok_or(ReadError::Stopped)?;
-        let begin = move |service: &AnyService| {
-            (app.replica)(service)
-                .and_then(|it| it.detach_query(&question))
-                .ok_or_else(|| service.query(&question))
-        };
-        let DetachedQuery { run, interrupt } = match handle.read(consistency, begin).await? {
-            Ok(query) => query,
-            Err(answer) => return answer.map_err(ReadError::Service),
-        };
-        let _caller = Caller(Some(interrupt));
-        // The place stays taken until the query has really ended.
-        Ok(self.environment.blocking(move || (run(), drop(place)).0).await)
+        loop {
+            let (place, question) = (self.place().await.ok_or(ReadError::Stopped)?, question.clone());
+            let begin = move |service: &AnyService| {
+                let query = (app.replica)(service).map_or(Poll::Ready(None), |it| it.detach_query(&question));
+                query.map(|query| query.ok_or_else(|| service.query(&question)))
+            };
+            match handle.read(std::mem::replace(&mut consistency, Consistency::Stale), begin).await? {
+                Poll::Ready(Ok(DetachedQuery { run, interrupt })) => {
+                    let _caller = Caller(Some(interrupt));
+                    // The place stays taken until the query has really ended.
+                    return Ok(self.environment.blocking(move || (run(), drop(place)).0).await);
+                }
+                Poll::Ready(Err(answer)) => return answer.map_err(ReadError::Service),
+                Poll::Pending => {
+                    drop(place);
+                    // The semaphore is fair, so later queries wait behind this.
+                    drop(self.own.acquire_many(PER_REPLICA.into()).await);
+                }
+            }
+        }
     }
 
     async fn place(&self) -> Option<[OwnedSemaphorePermit; 2]> {

@@ -1,5 +1,6 @@
 //! The `App` trait, which the author of a replicated service implements.
 
+use core::task::Poll;
 use core::time::Duration;
 use std::time::SystemTime;
 
@@ -170,13 +171,13 @@ pub trait App: State {
         None
     }
 
-    /// The present state, for one typed query that runs on another thread.
+    /// The present state, for one typed query that runs on another thread. If this is pending, ask again once the running queries have ended.
     #[doc(hidden)]
-    fn copy_for_query(&self) -> Option<(Self, Interrupt)>
+    fn copy_for_query(&self) -> Poll<Option<(Self, Interrupt)>>
     where
         Self: Sized,
     {
-        None
+        Poll::Ready(None)
     }
 }
 

@@ -8,6 +8,7 @@
 //! cluster. The empty name asks for the index alone.
 
 use core::fmt;
+use core::task::{Poll, ready};
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -120,17 +121,19 @@ impl<A> Queries<A> {
     /// Like [`answer`](Self::answer), on the copy of the state that `copy` makes.
     pub(crate) fn detach(
         &self,
-        copy: impl FnOnce() -> Option<(A, Interrupt)>,
+        copy: impl FnOnce() -> Poll<Option<(A, Interrupt)>>,
         index: u64,
         request: &Bytes,
-    ) -> Option<DetachedQuery>
+    ) -> Poll<Option<DetachedQuery>>
     where
         A: Send + 'static,
     {
-        let (name, query) = split_request(request)?;
-        let (handler, query) = (*self.handlers.get(name)?, request.slice_ref(query));
-        let (app, interrupt) = copy()?;
-        Some(DetachedQuery { run: Box::new(move || reply(index, &handler(&app, &query))), interrupt })
+        let known = |(name, query)| Some((*self.handlers.get(name)?, request.slice_ref(query)));
+        let Some((handler, query)) = split_request(request).and_then(known) else { return Poll::Ready(None) };
+        Poll::Ready(ready!(copy()).map(|(app, interrupt)| DetachedQuery {
+            run: Box::new(move || reply(index, &handler(&app, &query))),
+            interrupt,
+        }))
     }
 }
 

@@ -21,8 +21,11 @@ pub trait Settings<C> {
     /// Applies such a change. The state has no uncommitted commands, and is committed next.
     fn adopt(&mut self, settings: &[u8]) -> Result<(), ApplyError>;
 
-    /// Whether replicas with different programs could get different results for this command now, or for any command at any time.
-    fn affect(&self, command: Option<&C>) -> bool;
+    /// Whether there are migrations, whose text a later program may correct.
+    fn has_migrations(&self) -> bool;
+
+    /// Whether this command would run one now.
+    fn would_migrate(&self, command: &C) -> bool;
 
     /// Whether the state must be committed before the next command, to stay within the settings.
     fn need_commit(&self) -> bool;

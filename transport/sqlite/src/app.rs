@@ -2,6 +2,7 @@
 
 use core::fmt;
 use core::ops::RangeInclusive;
+use core::task::{Poll, ready};
 use std::io::Read;
 use std::path::Path;
 
@@ -136,13 +137,14 @@ impl<A: SqlApp> Sqlite<A> {
 
     /// Read-only access for long queries on another thread. The transaction keeps seeing the present state while commands continue.
     ///
-    /// It has a connection of its own, and SQLite's write-ahead log grows until it is dropped.
+    /// It has a connection of its own, and SQLite's write-ahead log grows until it is dropped. A typed query needs none, and would get one that
+    /// may see later commands than [`read`](Self::read) does.
     ///
     /// # Errors
     /// Like [`read`](Self::read), or if the connection can't be opened.
     pub fn reader(&self) -> Result<Transaction, Error> {
         match &self.role {
-            Role::Query(lent) => lent.source.reader(),
+            Role::Query(lent) => lent.reader(),
             Role::Replica { .. } => self.database()?.reader(),
         }
     }
@@ -209,11 +211,13 @@ impl<A: SqlApp> App for Sqlite<A> {
         Some(self)
     }
 
-    fn copy_for_query(&self) -> Option<(Self, Interrupt)> {
+    fn copy_for_query(&self) -> Poll<Option<(Self, Interrupt)>> {
         // After an error, the query runs on this replica's own connection, which reports the cause if it lasts.
-        let lent = self.database().and_then(Database::lend).ok()?;
-        let interrupt = Box::new(lent.interrupt());
-        Some((Self { options: self.options, role: Role::Query(lent) }, interrupt))
+        let Ok(database) = self.database() else { return Poll::Ready(None) };
+        Poll::Ready(ready!(database.lend()).ok().map(|lent| {
+            let interrupt: Interrupt = Box::new(lent.interrupt());
+            (Self { options: self.options, role: Role::Query(lent) }, interrupt)
+        }))
     }
 }
 
@@ -234,10 +238,12 @@ impl<A: SqlApp> Settings<A::Command> for Sqlite<A> {
         Ok(self.database_mut()?.adopt(settings)?)
     }
 
-    fn affect(&self, command: Option<&A::Command>) -> bool {
-        let would_migrate =
-            |command| self.database().is_ok_and(|it| it.would_migrate(A::schema_version(command)));
-        command.map_or(!A::MIGRATIONS.is_empty(), would_migrate)
+    fn has_migrations(&self) -> bool {
+        !A::MIGRATIONS.is_empty()
+    }
+
+    fn would_migrate(&self, command: &A::Command) -> bool {
+        self.database().is_ok_and(|it| it.would_migrate(A::schema_version(command)))
     }
 
     fn need_commit(&self) -> bool {

@@ -3,6 +3,7 @@
 mod commands;
 
 use core::ops::RangeInclusive;
+use core::task::{Poll, ready};
 use core::time::Duration;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -121,10 +122,12 @@ impl Database {
         self.committed()?.reader()
     }
 
-    /// The same, on a connection that is reused.
-    pub(crate) fn lend(&self) -> Result<Lent, Error> {
+    /// The same, on a connection that is reused. It is pending until all earlier ones are returned, if the write-ahead log needs that.
+    pub(crate) fn lend(&self) -> Poll<Result<Lent, Error>> {
         self.check_usable()?;
-        self.readers.lend(self.committed()?)
+        let source = self.committed()?;
+        ready!(self.readers.pause(source, || self.truncate_log()))?;
+        Poll::Ready(self.readers.lend(source))
     }
 
     /// A connection that keeps seeing the last commit.
@@ -185,8 +188,7 @@ impl Database {
     }
 
     pub(crate) fn needs_checkpoint(&self) -> bool {
-        self.limits.is_some_and(|it| it.room.free_bytes.is_some())
-            && self.tx.guard.lock().growth.needs_checkpoint()
+        self.tx.guard.lock().growth.needs_checkpoint()
     }
 
     pub(crate) fn commit(&mut self, applied: u64, notes: &[Note]) -> Result<(), Error> {
@@ -236,18 +238,13 @@ impl Database {
         let connection = &self.tx.connection;
         connection.pragma_update(None, "foreign_keys", !is_restoring)?;
         connection.pragma_update(None, "ignore_check_constraints", is_restoring)?;
-        self.set_defensive(!is_restoring)?;
+        // In defensive mode, only a virtual table can write to the tables behind it.
+        connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, !is_restoring)?;
         set_cache(
             connection,
             self.options.cache_bytes.max(if is_restoring { RESTORE_CACHE_BYTES } else { 0 }),
         )?;
         self.is_restoring = is_restoring;
-        Ok(())
-    }
-
-    /// In defensive mode, only a virtual table can write to the tables behind it.
-    fn set_defensive(&self, is_defensive: bool) -> Result<(), Error> {
-        self.tx.connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, is_defensive)?;
         Ok(())
     }
 
@@ -304,14 +301,22 @@ impl Database {
         let (connection, scripts) = (&self.tx.connection, self.options.scripts);
         (self.schema, self.tx.version) = Schema::read(connection, scripts)?;
         self.has_new_scripts = !settings::missing_scripts(connection, scripts, self.tx.version)?.is_empty();
+        self.tx.guard.lock().has_external_content = self.schema.has_external_content;
         growth::remove_triggers(connection)?;
         if self.limits.is_some_and(|it| it.room != Room::default()) {
-            self.set_defensive(false)?;
-            let added = growth::add_triggers(connection);
-            self.set_defensive(!self.is_restoring).and(added)?;
+            growth::add_triggers(connection)?;
         }
+        self.clear_caches()
+    }
+
+    /// Forgets what undone commands may have left in memory.
+    fn clear_caches(&self) -> Result<(), Error> {
         // A cached statement takes extra steps to find out that the schema has changed, and all replicas must count the same steps.
-        connection.flush_prepared_statement_cache();
+        self.tx.connection.flush_prepared_statement_cache();
+        // FTS5 keeps a changed option after a rollback, until the schema is read again.
+        if self.schema.has_virtual_tables {
+            self.tx.connection.execute_batch("PRAGMA writable_schema = RESET")?;
+        }
         Ok(())
     }
 

@@ -46,6 +46,15 @@ impl Error {
         self.code == Some(ffi::SQLITE_FULL)
     }
 
+    /// Takes a damaged full-text index for the application's mistake. It can make one only by changing the content without the index.
+    pub(crate) fn with_external_content(self) -> Self {
+        match self.code {
+            Some(ffi::SQLITE_CORRUPT_VTAB) if self.is_local => Self { is_local: false, ..self }
+                .during("a full-text index doesn't match its content; run its 'rebuild' command"),
+            _ => self,
+        }
+    }
+
     pub(crate) fn during(self, activity: impl fmt::Display) -> Self {
         Self { message: format!("{activity}: {}", self.message), ..self }
     }
@@ -79,10 +88,10 @@ impl From<rusqlite::Error> for Error {
                     // Without a shared cache, only a statement of the same command can hold such a lock.
                     | ffi::SQLITE_LOCKED
             )
-        ) || code == Some(ffi::SQLITE_CORRUPT_VTAB) // A full-text index that the application hasn't kept in step with its content.
-        || matches!(
-            error,
-            E::FromSqlConversionFailure(..)
+        ) || code == Some(ffi::SQLITE_ABORT)
+            || matches!(
+                error,
+                E::FromSqlConversionFailure(..)
                 | E::IntegralValueOutOfRange(..)
                 | E::Utf8Error(..)
                 | E::NulError(_)
@@ -101,7 +110,7 @@ impl From<rusqlite::Error> for Error {
                 | E::StatementChangedRows(_)
                 | E::InvalidFunctionParameterType(..)
                 | E::UserFunctionError(_)
-        );
+            );
         // Leave out the SQL, as the error of a cached statement does. The text must be equal on all replicas, because a command may store it.
         let message = match error {
             E::SqlInputError { msg, .. } => msg,

@@ -16,6 +16,8 @@ pub(crate) const PAGE_BYTES: u64 = 4096;
 pub(crate) const FUNCTION: &str = "_synod_grow";
 /// What a row or an entry of an index takes besides its values.
 const ENTRY_BYTES: usize = 12;
+/// What a row of a virtual table counts. Such a table can't have triggers, so only the number of its rows is known.
+const VIRTUAL_ROW_BYTES: i64 = 256;
 /// SQLite limits the depth of an expression, so a sum has at most this many terms.
 const TERMS: usize = 100;
 /// A changed page goes to the write-ahead log and to the journal of its savepoint. The third copy is a margin for the other replicas.
@@ -68,6 +70,16 @@ impl Growth {
         }
     }
 
+    /// Counts a row that was inserted or deleted, if its table is one of those behind a virtual table that have a row for each of its own.
+    pub(crate) fn add_if_virtual(&mut self, table: &str, sign: i64) -> Result<(), Error> {
+        let is_behind = || ["_content", "_docsize", "_rowid"].iter().any(|it| table.ends_with(it));
+        if self.room != Room::default() && is_behind() {
+            self.add(sign * VIRTUAL_ROW_BYTES, 1)
+        } else {
+            Ok(())
+        }
+    }
+
     /// Accepts the current command, unless it adds more than fits.
     pub(crate) fn end_command(&mut self) -> Result<(), Error> {
         let total = self.total.saturating_add(self.bytes);
@@ -102,9 +114,8 @@ pub(crate) fn remove_triggers(connection: &Connection) -> Result<(), Error> {
     Ok(())
 }
 
-/// The caller has turned off SQLite's defensive mode, which protects the tables behind a virtual one.
 pub(crate) fn add_triggers(connection: &Connection) -> Result<(), Error> {
-    for (number, table) in Table::growing(connection)?.iter().enumerate() {
+    for (number, table) in Table::ordinary(connection)?.iter().enumerate() {
         let mut select = connection.prepare(
             "SELECT 1, name FROM pragma_table_xinfo(?1) WHERE hidden != 2 UNION ALL
              SELECT 0, part.name FROM pragma_index_list(?1) AS list, pragma_index_info(list.name) AS part

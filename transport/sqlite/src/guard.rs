@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
+use rusqlite::hooks::{Action, AuthAction, AuthContext, Authorization};
 use rusqlite::{Connection, Statement, StatementStatus};
 
 use crate::error::Error;
@@ -22,6 +22,8 @@ pub(crate) enum Author {
     #[default]
     Synod,
     Migration,
+    /// A migration that runs without foreign keys.
+    Rebuild,
     /// A command or a query.
     Application,
 }
@@ -45,6 +47,8 @@ pub(crate) struct Shared {
     is_stopped: bool,
     work: Work,
     pub(crate) growth: Growth,
+    /// Whether the application keeps a full-text index in step with its content itself.
+    pub(crate) has_external_content: bool,
 }
 
 impl Shared {
@@ -59,6 +63,22 @@ impl Shared {
     fn stop(&mut self, error: &Error) {
         self.fail(error);
         self.is_stopped = true;
+    }
+
+    fn note_row(&mut self, action: Action, table: &str, rowid: i64) {
+        if self.author == Author::Synod {
+            return;
+        }
+        if rowid == i64::MAX {
+            // Stop, because the statement's next row could fail with `SQLITE_FULL`, which looks like a local error.
+            self.stop(&Error::refused(format!(
+                "the rowid {rowid} would make SQLite choose random rowids in {table}"
+            )));
+        }
+        let sign = i64::from(action == Action::SQLITE_INSERT) - i64::from(action == Action::SQLITE_DELETE);
+        if let Err(error) = self.growth.add_if_virtual(table, sign) {
+            self.stop(&error);
+        }
     }
 
     /// Counts a call of the progress handler, and returns whether to interrupt the statement.
@@ -79,16 +99,16 @@ impl Guard {
         let guard = this.clone();
         connection.authorizer(Some(move |context: AuthContext<'_>| {
             let mut shared = guard.lock();
+            if shared.author == Author::Rebuild && is_about_foreign_keys(context.action) {
+                return Authorization::Ignore;
+            }
             let Err(why) = authorize(shared.author, context.action) else { return Authorization::Allow };
             shared.denial.get_or_insert(why);
             Authorization::Deny
         }))?;
         let guard = this.clone();
-        connection.update_hook(Some(move |_, _: &str, table: &str, rowid| {
-            if rowid == i64::MAX && guard.lock().author != Author::Synod {
-                let why = format!("the rowid {rowid} would make SQLite choose random rowids in {table}");
-                guard.fail(&Error::refused(why));
-            }
+        connection.update_hook(Some(move |action, _: &str, table: &str, rowid| {
+            guard.lock().note_row(action, table, rowid)
         }))?;
         let guard = this.clone();
         connection.progress_handler(TICK.into(), Some(move || guard.lock().tick()))?;
@@ -125,12 +145,9 @@ impl Guard {
         }
     }
 
-    /// Counts a row that the application has written. What a virtual table writes later doesn't count, because that depends on the batch.
+    /// Counts a row that the application has written.
     pub(crate) fn grow(&self, bytes: i64, pages: i64) -> Result<(), Error> {
         let mut shared = self.lock();
-        if shared.author == Author::Synod {
-            return Ok(());
-        }
         shared.growth.add(bytes, pages).inspect_err(|error| shared.fail(error))
     }
 
@@ -166,6 +183,7 @@ impl Guard {
             if shared.is_stopped {
                 return shared.failure.clone().unwrap_or(error);
             }
+            let error = if shared.has_external_content { error.with_external_content() } else { error };
             if error.is_local() {
                 shared.fail(&error);
                 return error;
@@ -191,9 +209,17 @@ impl Drop for Restore<'_> {
     }
 }
 
+/// The pragmas that SQLite's manual and the generators of migrations put around the rebuilding of a table.
+fn is_about_foreign_keys(action: AuthAction<'_>) -> bool {
+    let AuthAction::Pragma { pragma_name, .. } = action else { return false };
+    ["foreign_keys", "defer_foreign_keys", "foreign_key_check"]
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(pragma_name))
+}
+
 fn authorize(author: Author, action: AuthAction<'_>) -> Result<(), String> {
     use AuthAction as A;
-    let is_migration = author == Author::Migration;
+    let is_migration = matches!(author, Author::Migration | Author::Rebuild);
     let table = match action {
         _ if author == Author::Synod => return Ok(()),
         A::Select | A::Recursive | A::Function { .. } => return Ok(()),
@@ -220,13 +246,6 @@ fn authorize(author: Author, action: AuthAction<'_>) -> Result<(), String> {
         A::Reindex { .. } | A::Pragma { pragma_name: "quick_check", .. } if is_migration => return Ok(()),
         A::Pragma { pragma_name, pragma_value: None } if MODULE_PRAGMAS.contains(&pragma_name) => {
             return Ok(());
-        }
-        A::Pragma { pragma_name, .. }
-            if pragma_name.to_ascii_lowercase().starts_with("foreign_key") && is_migration =>
-        {
-            return Err(format!(
-                "PRAGMA {pragma_name} isn't replicated; leave it out, because a script that drops a table runs without foreign keys, and is checked at its end"
-            ));
         }
         A::Pragma { pragma_name, .. } => return Err(format!("PRAGMA {pragma_name} isn't replicated")),
         A::Transaction { .. } | A::Savepoint { .. } => {

@@ -1,5 +1,6 @@
 //! Connections that read a database while commands continue.
 
+use core::task::Poll;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -9,6 +10,8 @@ use crate::error::Error;
 use crate::guard::Guard;
 use crate::math;
 use crate::transaction::Transaction;
+
+const PAUSE_BYTES: u64 = 32 << 20;
 
 /// How to open them.
 #[derive(Clone, Debug)]
@@ -41,6 +44,8 @@ pub(crate) struct Pool(Arc<Mutex<Idle>>);
 struct Idle {
     readers: Vec<Transaction>,
     lent: usize,
+    /// The smallest size of SQLite's write-ahead log since the last pause.
+    least_log_bytes: u64,
 }
 
 /// A read transaction that returns its connection to the pool.
@@ -48,13 +53,34 @@ struct Idle {
 pub(crate) struct Lent {
     /// Invariant: only `drop` takes it.
     tx: Option<Transaction>,
-    pub(crate) source: Source,
+    source: Source,
     pool: Weak<Mutex<Idle>>,
-    /// The guard of `tx` until it is returned, so that a late interruption can't hit the next query.
-    running: Arc<Mutex<Option<Guard>>>,
+    /// The guards of `tx` and of further readers until `tx` is returned, so that a late interruption can't hit the next query.
+    running: Arc<Mutex<Vec<Guard>>>,
 }
 
 impl Pool {
+    /// SQLite starts its write-ahead log again only at a moment when no reader uses it, which overlapping queries would never allow. So each time
+    /// that log has grown by [`PAUSE_BYTES`], new queries wait for the running ones, and then for `truncate`.
+    pub(crate) fn pause(
+        &self,
+        source: &Source,
+        truncate: impl FnOnce() -> Result<(), Error>,
+    ) -> Poll<Result<(), Error>> {
+        let log_bytes = || std::fs::metadata(source.path.with_extension("sqlite-wal")).map(|it| it.len());
+        let (bytes, mut idle) = (log_bytes()?, lock(&self.0));
+        idle.least_log_bytes = idle.least_log_bytes.min(bytes);
+        if bytes - idle.least_log_bytes > PAUSE_BYTES {
+            if idle.lent > 0 {
+                return Poll::Pending;
+            }
+            truncate()?;
+            // A snapshot may still need the log.
+            idle.least_log_bytes = log_bytes()?;
+        }
+        Poll::Ready(Ok(()))
+    }
+
     pub(crate) fn lend(&self, source: &Source) -> Result<Lent, Error> {
         let idle = lock(&self.0).readers.pop();
         let tx = match idle {
@@ -62,7 +88,7 @@ impl Pool {
             None => source.reader()?,
         };
         lock(&self.0).lent += 1;
-        let running = Arc::new(Mutex::new(Some(tx.guard.clone())));
+        let running = Arc::new(Mutex::new(vec![tx.guard.clone()]));
         Ok(Lent { tx: Some(tx), source: source.clone(), pool: Arc::downgrade(&self.0), running })
     }
 }
@@ -70,6 +96,14 @@ impl Pool {
 impl Lent {
     pub(crate) fn tx(&self) -> Result<&Transaction, Error> {
         self.tx.as_ref().ok_or_else(|| Error::local("the query has ended"))
+    }
+
+    /// A further reader, which ends with the same interruption.
+    pub(crate) fn reader(&self) -> Result<Transaction, Error> {
+        let (reader, mut running) = (self.source.reader()?, lock(&self.running));
+        self.tx()?.guard.obstacle(false).map_or(Ok(()), Err)?;
+        running.push(reader.guard.clone());
+        Ok(reader)
     }
 
     /// A function that makes this query's statements fail.
@@ -83,7 +117,7 @@ impl Lent {
 
 impl Drop for Lent {
     fn drop(&mut self) {
-        *lock(&self.running) = None;
+        lock(&self.running).clear();
         let Some(pool) = self.pool.upgrade() else { return };
         // Close a connection that has failed or was stopped, which also ends its transaction.
         let is_clean = |tx: &Transaction| tx.guard.lock().failure.is_none();

@@ -1,12 +1,12 @@
 //! Runs the schema and the migrations, and compares those of a database with those of a program.
 
+use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 use rusqlite::fallible_iterator::FallibleIterator as _;
-use rusqlite::{Connection, OptionalExtension as _};
 
 use crate::error::Error;
 use crate::guard::Author;
-use crate::table::Table;
+use crate::table::{Table, quote};
 use crate::transaction::Transaction;
 use crate::{settings, syntax};
 
@@ -46,6 +46,8 @@ pub(crate) struct Schema {
     /// Whether the application has a table with `AUTOINCREMENT`.
     pub(crate) has_sequences: bool,
     pub(crate) has_virtual_tables: bool,
+    /// Whether a full-text index has the option `content`.
+    pub(crate) has_external_content: bool,
 }
 
 impl Schema {
@@ -69,7 +71,11 @@ impl Schema {
             connection.prepare(sql)?.exists([pattern])
         };
         let (has_sequences, has_virtual_tables) = (has("%AUTOINCREMENT%")?, has("CREATE VIRTUAL %")?);
-        Ok((Self { mismatch, has_sequences, has_virtual_tables }, run.len().saturating_sub(1)))
+        let has_external_content = has("CREATE VIRTUAL %(%content%=%")?;
+        Ok((
+            Self { mismatch, has_sequences, has_virtual_tables, has_external_content },
+            run.len().saturating_sub(1),
+        ))
     }
 }
 
@@ -78,10 +84,10 @@ pub(crate) fn run(tx: &Transaction, version: usize, sql: &str, drops: Drops) -> 
     let Transaction { connection, guard, .. } = tx;
     let run = || {
         syntax::check_script(sql)?;
-        let run_all = || guard.run(Author::Migration, || run_all(tx, sql));
+        let run_as = |author| guard.run(author, || run_all(tx, sql));
         match drops == Drops::CheckLater && syntax::drops_table(sql) {
-            true => without_foreign_keys(connection, run_all)?,
-            false => run_all()?,
+            true => without_foreign_keys(connection, || run_as(Author::Rebuild))?,
+            false => run_as(Author::Migration)?,
         }
         if connection.prepare("SELECT 1 FROM sqlite_temp_schema")?.exists([])? {
             return Err(Error::refused("temporary objects aren't replicated"));
@@ -121,15 +127,38 @@ fn without_foreign_keys(
     connection: &Connection,
     run: impl FnOnce() -> Result<(), Error>,
 ) -> Result<(), Error> {
+    // SQLite lets a schema have foreign keys that refer to nothing. Only new ones are this script's fault.
+    let mut excused = Vec::new();
+    for table in Table::ordinary(connection)? {
+        match check_definition(connection, &table) {
+            Err(error) if !error.is_local() => excused.push(table),
+            checked => checked?,
+        }
+    }
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, false)?;
     let outcome = run();
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
     outcome?;
-    let sql = "SELECT \"table\", parent FROM pragma_foreign_key_check ORDER BY 1, 2 LIMIT 1";
-    match connection.query_row(sql, [], |row| <(String, String)>::try_from(row)).optional()? {
-        Some((child, parent)) => Err(Error::refused(format!(
-            "FOREIGN KEY constraint failed: rows of {child} would refer to missing rows of {parent}. A script that drops a table runs \
-             without foreign key actions, so it must keep those rows, or delete the references itself"
+    for child in Table::ordinary(connection)?.iter().filter(|it| !excused.contains(it)) {
+        check_definition(connection, child)?;
+        let sql = "SELECT min(parent) FROM pragma_foreign_key_check(?)";
+        if let Some(parent) = connection.query_row(sql, [child], |row| row.get::<_, Option<String>>(0))? {
+            return Err(Error::refused(format!(
+                "FOREIGN KEY constraint failed: rows of {child} would refer to missing rows of {parent}. A script that drops a table runs \
+                 without foreign key actions, so it must keep those rows, or delete the references itself"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Fails unless each foreign key of this table names a key of its parent.
+fn check_definition(connection: &Connection, child: &str) -> Result<(), Error> {
+    connection.prepare(&format!("PRAGMA foreign_key_check({})", quote(child)))?;
+    let sql = "SELECT min(\"table\") FROM pragma_foreign_key_list(?) WHERE \"table\" COLLATE NOCASE NOT IN (SELECT name FROM sqlite_schema)";
+    match connection.query_row(sql, [child], |row| row.get::<_, Option<String>>(0))? {
+        Some(parent) => Err(Error::refused(format!(
+            "{child} would refer to the missing table {parent}. To rebuild a table, create the new one under another name, and rename it last"
         ))),
         None => Ok(()),
     }

@@ -10,16 +10,18 @@
 //! An entry has only the SQL that differs from what its leader has applied. `_synod_scripts` keeps every text that a version has had.
 
 use core::ops::RangeInclusive;
+use std::borrow::Cow;
 
 use rusqlite::{Connection, OptionalExtension as _};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
+use crate::functions::mix;
 use crate::growth::{PAGE_BYTES, Room};
 use crate::schema::{Scripts, edited};
 
 const FORMAT: u8 = 1;
-/// An entry takes no further scripts once it has this many bytes of SQL.
+/// An entry takes no further scripts once it has this many bytes of SQL. A longer script is replaced by its checksum.
 const SCRIPT_BYTES: usize = 256 << 10;
 /// The estimate of a database's size may be off by a page, or by this part of the remaining room, before the leader corrects it.
 const DRIFT_DIVISOR: u64 = 16;
@@ -116,8 +118,29 @@ pub(crate) fn exist(connection: &Connection) -> Result<bool, Error> {
     Ok(connection.prepare("SELECT 1 FROM sqlite_schema WHERE name = '_synod_settings'")?.exists([])?)
 }
 
-/// The latest SQL that the log has for this version.
-pub(crate) fn script(connection: &Connection, version: usize) -> Result<Option<String>, Error> {
+/// The SQL that the log has for this version, if any. For a long script, that must be the program's own.
+pub(crate) fn sql(
+    connection: &Connection,
+    scripts: Scripts,
+    version: usize,
+) -> Result<Option<String>, Error> {
+    match script(connection, version).map_err(Error::into_local)? {
+        Some(checksum) if checksum.starts_with('\0') => match scripts.get(version)? {
+            own if logged_form(own) == checksum => Ok(Some(own.to_owned())),
+            _ => Err(edited(version, "the group's leader", "")),
+        },
+        script => Ok(script),
+    }
+}
+
+/// The script, or a checksum if it is too long for an entry. No script contains a NUL.
+fn logged_form(sql: &str) -> Cow<'_, str> {
+    let checksum = || sql.bytes().fold(0, |sum, byte| mix(sum ^ u64::from(byte)).wrapping_add(1));
+    if sql.len() <= SCRIPT_BYTES { sql.into() } else { format!("\0{:016x}", checksum()).into() }
+}
+
+/// The latest text that the log has for this version.
+fn script(connection: &Connection, version: usize) -> Result<Option<String>, Error> {
     let sql = "SELECT sql FROM _synod_scripts WHERE version = ? ORDER BY rowid DESC LIMIT 1";
     Ok(connection.query_row(sql, [version], |row| row.get(0)).optional()?)
 }
@@ -125,7 +148,7 @@ pub(crate) fn script(connection: &Connection, version: usize) -> Result<Option<S
 /// Whether a version has ever had this SQL in the log.
 pub(crate) fn has_had(connection: &Connection, version: usize, sql: &str) -> Result<bool, Error> {
     let select = "SELECT 1 FROM _synod_scripts WHERE version = ? AND sql = ?";
-    Ok(exist(connection)? && connection.prepare(select)?.exists((version, sql))?)
+    Ok(exist(connection)? && connection.prepare(select)?.exists((version, logged_form(sql)))?)
 }
 
 /// The program's scripts that belong into the log. A script that has run, up to the version `current`, can't be replaced.
@@ -133,9 +156,9 @@ pub(crate) fn missing_scripts(
     connection: &Connection,
     scripts: Scripts,
     current: usize,
-) -> Result<Vec<(usize, &'static str)>, Error> {
+) -> Result<Vec<(usize, Cow<'static, str>)>, Error> {
     let (exist, mut missing, mut bytes) = (exist(connection)?, Vec::new(), 0);
-    for (version, sql) in scripts.all().enumerate() {
+    for (version, sql) in scripts.all().map(logged_form).enumerate() {
         let logged = if exist { script(connection, version)? } else { None };
         if logged.is_none_or(|logged| version > current && logged != sql) && bytes < SCRIPT_BYTES {
             bytes += sql.len();
@@ -145,7 +168,7 @@ pub(crate) fn missing_scripts(
     Ok(missing)
 }
 
-pub(crate) fn entry(limits: Limits, scripts: &[(usize, &str)]) -> Result<Vec<u8>, Error> {
+pub(crate) fn entry(limits: Limits, scripts: &[(usize, Cow<'_, str>)]) -> Result<Vec<u8>, Error> {
     encode(&(limits, scripts))
 }
 
@@ -163,8 +186,8 @@ pub(crate) fn adopt(connection: &Connection, entry: &[u8], current: usize) -> Re
                 continue;
             }
             // This replica has taken the script from its own program.
-            let has_run = "SELECT 1 FROM _synod_migrations WHERE version = ? AND sql = ?";
-            if !connection.prepare(has_run)?.exists((version, sql))? {
+            let select = "SELECT sql FROM _synod_migrations WHERE version = ?";
+            if logged_form(&connection.query_row(select, [version], |row| row.get::<_, String>(0))?) != sql {
                 return Err(edited(version, "the group's leader", ", and rebuild this database"));
             }
         }

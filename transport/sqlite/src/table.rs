@@ -37,11 +37,10 @@ impl Table {
         Ok(listed.collect::<Result<_, _>>()?)
     }
 
-    /// The tables whose rows stand for the size of the application's data. Behind a virtual table, the others are rewritten all the time.
-    pub(crate) fn growing(connection: &Connection) -> Result<Vec<String>, Error> {
-        let sql = "SELECT name FROM pragma_table_list WHERE schema = 'main' AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_synod*'
-                   AND (type = 'table' OR type = 'shadow' AND (name GLOB '*_content' OR name GLOB '*_docsize' OR name GLOB '*_rowid'))
-                   ORDER BY name";
+    /// The application's own tables, without virtual ones and those behind them.
+    pub(crate) fn ordinary(connection: &Connection) -> Result<Vec<String>, Error> {
+        let sql = "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type = 'table'
+                   AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_synod*' ORDER BY name";
         Ok(connection.prepare(sql)?.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?)
     }
 

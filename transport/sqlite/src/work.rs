@@ -2,11 +2,12 @@
 //!
 //! The count of a statement is exact, but known only at its end. SQLite's progress handler also counts the parsing of SQL, which depends on
 //! what a replica has cached. So the handler only stops a statement that is far beyond the limit, and the exact count decides all other cases.
+//! The statements inside a virtual table are in the handler's count alone, which can differ by a few thousand between replicas.
 
 use crate::error::Error;
 
 /// The progress handler runs once in this many instructions.
-pub(crate) const TICK: u16 = 10_000;
+pub(crate) const TICK: u16 = 1000;
 /// How far the handler's count may exceed the exact one, besides an eighth of the limit.
 const SLACK: u64 = 1_000_000;
 
@@ -56,7 +57,7 @@ mod tests {
 
     #[test]
     fn a_count_beyond_32_bits_stays_exact() {
-        for steps in [0, 9_999, (1 << 31) + 1, (1 << 32) - 1, 1 << 32, (3 << 32) + 7_u64] {
+        for steps in [0, 999, (1 << 31) + 1, (1 << 32) - 1, 1 << 32, (3 << 32) + 7_u64] {
             let mut work = Work { ticks: steps - steps % u64::from(TICK), ..Work::default() };
             work.add(i32::from_le_bytes(*steps.to_le_bytes().first_chunk().unwrap()), 0).unwrap();
             assert_eq!(work.done, steps);

@@ -192,3 +192,14 @@ fn temporary_files_are_next_to_a_database() {
         "{open:?}"
     );
 }
+
+#[test]
+fn a_statement_that_runs_out_of_rowids_is_refused() {
+    crate::support::schema!(Counted, "CREATE TABLE t (k INTEGER PRIMARY KEY AUTOINCREMENT)");
+    let mut rig = Rig::<Counted>::new();
+    let sql =
+        ["INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (9223372036854775807), (NULL)", "SELECT k FROM t"];
+    let (replies, stall) = rig.batch(&sql.map(|sql| script(&[sql])));
+    assert!(stall.is_none() && replies[1].as_ref().unwrap_err().contains("rowid"), "{stall:?}");
+    assert_eq!(replies[2], Ok("1".to_owned()));
+}

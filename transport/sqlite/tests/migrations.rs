@@ -93,13 +93,14 @@ fn tables_can_be_rebuilt() {
 
 const FAMILY: &str =
     "CREATE TABLE parents (k INTEGER PRIMARY KEY); CREATE TABLE plain (k REFERENCES parents);
-    CREATE TABLE cascading (k REFERENCES parents ON DELETE CASCADE)";
+    CREATE TABLE cascading (k REFERENCES parents ON DELETE CASCADE); CREATE TABLE keyless (k); CREATE TABLE unusable (k REFERENCES keyless)";
 
 schema!(
     Family,
     FAMILY,
-    "CREATE TABLE new (k INTEGER PRIMARY KEY, v); INSERT INTO new (k) SELECT k FROM parents WHERE k < 10;
-     drop /* the old one */ table parents; ALTER TABLE new RENAME TO parents"
+    "PRAGMA defer_foreign_keys = ON; PRAGMA foreign_keys = OFF;
+     CREATE TABLE new (k INTEGER PRIMARY KEY, v); INSERT INTO new (k) SELECT k FROM parents WHERE k < 10;
+     drop /* the old one */ table parents; ALTER TABLE new RENAME TO parents; PRAGMA foreign_key_check; PRAGMA foreign_keys = ON"
 );
 
 #[test]
@@ -117,8 +118,20 @@ fn rebuilding_a_table_keeps_the_rows_that_refer_to_it_or_fails() {
 }
 
 #[test]
+fn a_rebuild_that_renames_the_old_table_is_refused() {
+    schema!(
+        Renaming,
+        FAMILY,
+        "ALTER TABLE parents RENAME TO old; CREATE TABLE parents (k PRIMARY KEY); DROP TABLE old"
+    );
+    let refusal = Rig::<Renaming>::new().leading().call(at(1, "SELECT 1")).unwrap_err();
+    assert!(refusal.contains("cascading would refer to the missing table old"), "{refusal}");
+}
+
+#[test]
 fn a_rebuild_from_before_the_settings_keeps_its_meaning() {
-    let mut rig = Rig::<Family>::new();
+    schema!(Plainly, FAMILY, "DROP TABLE parents; CREATE TABLE parents (k INTEGER PRIMARY KEY)");
+    let mut rig = Rig::<Plainly>::new();
     rig.run("INSERT INTO parents VALUES (1)");
     rig.run("INSERT INTO cascading VALUES (1)");
     assert_eq!(rig.call(at(1, "SELECT count(*) FROM cascading")).unwrap(), "0");
@@ -133,6 +146,27 @@ fn a_new_replica_with_another_schema_stalls() {
         stall.contains("`SqlApp::SCHEMA` differs from the SQL that the group's leader has run"),
         "{stall}"
     );
+}
+
+#[test]
+fn a_script_that_is_too_long_for_an_entry_must_be_equal_on_all_replicas() {
+    macro_rules! long {
+        ($byte:literal) => {
+            match std::str::from_utf8(&[$byte; 300_000]) {
+                Ok(blanks) => blanks,
+                Err(_) => panic!(),
+            }
+        };
+    }
+    schema!(Spaces, SCHEMA, long!(b' '));
+    schema!(Tabs, SCHEMA, long!(b'\t'));
+    let settings = Rig::<Spaces>::new().replica.settings(u64::MAX).unwrap().unwrap();
+    assert!(settings.len() < 1000);
+    let (mut same, mut other) = (Rig::<Spaces>::new(), Rig::<Tabs>::new());
+    same.apply(settings.to_vec()).unwrap();
+    other.apply(settings.to_vec()).unwrap();
+    assert_eq!(same.call(at(1, "SELECT 1")).unwrap(), "1");
+    assert!(other.batch(&[at(1, "SELECT 1")]).1.unwrap().contains("migration 1 differs"));
 }
 
 #[test]
@@ -187,4 +221,23 @@ fn a_program_with_an_unsafe_migration_does_not_start() {
         "VACUUM" => "VACUUM",
         "ANALYZE" => "isn't replicated",
     }
+}
+
+#[test]
+fn while_a_member_cannot_read_settings_only_a_new_group_migrates() {
+    use synod_service::internal::SettingsStep::{Ready, Refuse};
+    let mut rig = Rig::<New>::new();
+    let step = |rig: &Rig<New>, version| {
+        // A call of client 0 with the number 0.
+        let request = [&[1][..], &[0; 16], &postcard::to_stdvec(&at(version, "SELECT 1")).unwrap()].concat();
+        rig.replica.settings_step(&request, u64::MAX, false).unwrap()
+    };
+    assert_eq!(step(&rig, 1), Ready);
+    rig.set_time(std::time::Duration::from_secs(1));
+    rig.call(at(1, "SELECT 1")).unwrap();
+    assert_eq!([0, 1, 2].map(|version| step(&rig, version)), [Ready, Ready, Refuse]);
+    assert!(!rig.replica.feed().wants_purge());
+    let rig = rig.leading();
+    assert!(rig.replica.feed().wants_purge(), "the log has commands without their SQL");
+    assert_eq!(step(&rig, 2), Ready);
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use synod_transport::service::Service as _;
 
-use crate::support::{Plain, Rig, Schema, app, rows, schema, script};
+use crate::support::{Plain, Rig, Schema, Script, app, rows, schema, script};
 
 schema!(
     Search,
@@ -106,4 +106,25 @@ fn an_entry_of_an_earlier_release_has_no_math_functions() {
     assert_eq!(rig.query("SELECT sqrt(4)"), "2.0");
     rig.assert_refuses("SELECT sqrt(4)", "no such function: sqrt");
     assert_eq!(rig.leading().run("SELECT sqrt(4)"), "2.0");
+}
+
+#[test]
+fn a_refused_command_leaves_no_option_behind() {
+    let mut rig = Rig::<Search>::new().leading();
+    rig.run("INSERT INTO docs VALUES (1, 'a')");
+    let rank = rig.run("SELECT rank FROM found('a')");
+    rig.call(script(&["INSERT INTO found (found, rank) VALUES ('rank', 'bm25(0)')", "SELECT FROM"]))
+        .unwrap_err();
+    assert_eq!(rig.run("SELECT rank FROM found('a')"), rank);
+}
+
+#[test]
+fn a_limit_on_the_size_covers_virtual_tables_and_outlasts_a_failed_migration() {
+    schema!(Own, "CREATE VIRTUAL TABLE texts USING fts5(body)", "CREATE TABLE more (k)");
+    let mut rig =
+        Rig::<Own>::open(app().with_max_bytes(150_000), tempfile::tempdir().unwrap()).unwrap().leading();
+    rig.call(Script { version: 1, ..script(&["SELECT FROM"]) }).unwrap_err();
+    let insert = script(&["INSERT INTO texts VALUES (hex(randomblob(2000)))"]);
+    assert!((0..30).find_map(|_| rig.call(insert.clone()).err()).unwrap().contains("with_max_bytes"));
+    rig.run("DELETE FROM texts");
 }

@@ -31,3 +31,21 @@ fn commands_continue_after_a_query_has_panicked() {
     assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(query)).is_err());
     assert_eq!(rig.run("INSERT INTO t VALUES (1, 'a') RETURNING v"), "a");
 }
+
+#[synod_slow::slow]
+#[test]
+fn overlapping_queries_pause_so_that_the_write_ahead_log_stays_short() {
+    use std::task::Poll;
+    use synod_service::App as _;
+    let mut rig = Rig::<Plain>::new();
+    let (log, mut running, mut pauses) = (rig.directory.path().join("state.sqlite-wal"), None, 0);
+    for _ in 0..100 {
+        rig.run("REPLACE INTO t VALUES (1, randomblob(500000))");
+        match rig.replica.app().copy_for_query() {
+            Poll::Ready(query) => drop(running.replace(query.unwrap())),
+            Poll::Pending => (running, pauses) = (None, pauses + 1),
+        }
+        assert!(log.metadata().unwrap().len() < 40 << 20);
+    }
+    assert!(pauses > 0);
+}

@@ -1,5 +1,7 @@
 //! Answers queries, on the replica's thread or beside it.
 
+use core::task::Poll;
+
 use bytes::Bytes;
 use synod_transport::store::StoreError;
 
@@ -13,7 +15,7 @@ use crate::reply::{failure, outcome};
 impl<A: App> Replica<A> {
     /// Prepares a typed query for another thread, if the application can provide a copy of its state for that.
     #[doc(hidden)]
-    pub fn detach_query(&self, question: &Bytes) -> Option<DetachedQuery> {
+    pub fn detach_query(&self, question: &Bytes) -> Poll<Option<DetachedQuery>> {
         self.queries.detach(|| self.app().copy_for_query(), self.last, question)
     }
 

@@ -41,7 +41,7 @@ impl<A: App> Replica<A> {
         };
         // Each program has tried its migrations on an empty database, so they succeed everywhere in a new group.
         let command = format.decode(command, Limits::MESSAGE).ok().filter(|_| self.has_had_commands());
-        Ok(if command.is_some_and(|it| settings.affect(Some(&it))) {
+        Ok(if command.is_some_and(|it| settings.would_migrate(&it)) {
             SettingsStep::Refuse
         } else {
             SettingsStep::Ready
@@ -52,7 +52,7 @@ impl<A: App> Replica<A> {
     pub(super) fn adopt(&mut self, index: u64, settings: &[u8]) -> Result<(), StoreError> {
         self.commit_changes()?;
         let ends_guessing =
-            self.app().logged_settings().is_some_and(|it| !it.are_logged() && it.affect(None));
+            self.app().logged_settings().is_some_and(|it| !it.are_logged() && it.has_migrations());
         self.executor.adopt(index, settings)?;
         let before = core::mem::replace(&mut self.last, index);
         self.commit_changes().inspect_err(|_| self.last = before)?;

@@ -7,6 +7,7 @@ use synod_service::internal::refused_after_rollback;
 
 use super::Database;
 use crate::error::Error;
+use crate::guard::Author;
 use crate::schema::{self, Drops};
 use crate::transaction::Transaction;
 use crate::{functions, growth, settings};
@@ -64,6 +65,8 @@ impl Database {
                 self.tx.own("/*synod*/ ROLLBACK TO command", []).map_err(Error::into_local)?;
                 if migrates {
                     self.load_schema().map_err(Error::into_local)?;
+                } else if self.schema.has_virtual_tables {
+                    self.clear_caches().map_err(Error::into_local)?;
                 }
             }
         }
@@ -87,7 +90,7 @@ impl Database {
     fn finish(&self) -> Result<(), Error> {
         // FTS5 keeps changes in memory until the next savepoint.
         if self.schema.has_virtual_tables && !self.tx.connection.is_autocommit() {
-            self.tx.own("/*synod*/ SAVEPOINT flush", [])?;
+            self.tx.guard.run(Author::Synod, || self.tx.own("/*synod*/ SAVEPOINT flush", []))?;
             self.tx.own("/*synod*/ RELEASE flush", [])?;
         }
         // Even an ignored insert can exhaust a sequence. The next insert would stall every replica with `SQLITE_FULL`.
@@ -120,7 +123,7 @@ impl Database {
         if !self.has_settings() {
             return self.options.scripts.get(version).map(str::to_owned);
         }
-        let logged = settings::script(&self.tx.connection, version).map_err(Error::into_local)?;
+        let logged = settings::sql(&self.tx.connection, self.options.scripts, version)?;
         logged.ok_or_else(|| {
             Error::refused(format!("the leader's program doesn't have migration {version}; upgrade it"))
         })
