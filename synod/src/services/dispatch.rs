@@ -50,12 +50,8 @@ impl Rpc for Services {
         let answered = match request {
             Request::Call(request) => self.call(None, request).await,
             Request::CallAs { owner, request } => self.call(Some(owner), request).await,
-            Request::Query(query) if self.log.awaits_migration() => match self.log.is_migrated().await {
-                Ok(_) => Ok(self.query(Consistency::Linearizable, query).await),
-                Err(failure) => Err(failure),
-            },
-            Request::Query(query) => Ok(self.query(Consistency::Linearizable, query).await),
-            Request::Stale(query) => Ok(self.query(Consistency::Stale, query).await),
+            Request::Query(query) => self.query(Consistency::Linearizable, query).await,
+            Request::Stale(query) => self.query(Consistency::Stale, query).await,
             // Boxed, so that this future stays small.
             Request::Watch { after } => Ok(Box::pin(self.group.watch(&self.feed, after, None)).await),
             Request::Locks(request) => Box::pin(self.locks.request(&request)).await,
@@ -123,8 +119,11 @@ impl Services {
         Ok(self.group.call(owner.filter(|_| is_migrated), request).await)
     }
 
-    async fn query(&self, consistency: Consistency, query: Bytes) -> Response {
-        self.group.query(consistency, query, Some((self.log.app, &self.group.queries))).await
+    async fn query(&self, consistency: Consistency, query: Bytes) -> Result<Response, Response> {
+        if consistency != Consistency::Stale && self.log.awaits_migration() {
+            self.log.is_migrated().await?;
+        }
+        Ok(self.group.query(consistency, query, Some((self.log.app, &self.group.queries))).await)
     }
 
     fn details(&self) -> NodeDetails {

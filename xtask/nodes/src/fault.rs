@@ -6,7 +6,7 @@ pub(crate) const FIRST: u32 = 1000;
 synod_plant::faults! {
     /// Answers a linearizable query from the node's own state.
     StaleQuery = "stale-query" breaks "reads are linearizable"
-        edit("replica::group::request", "Consistency::Linearizable", "Consistency::Stale");
+        edit("services::dispatch::request", "Consistency::Linearizable", "Consistency::Stale");
 
     /// Reads a register from the node's own state.
     StaleRegister = "stale-register" breaks "reads are linearizable"
