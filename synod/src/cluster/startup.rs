@@ -31,6 +31,7 @@ use crate::replica::group::DefaultReplica;
 use crate::replica::launch::{BoundNode, Engine, StartedReplica};
 use crate::replica::probe;
 use crate::replica::requests::Serve as _;
+use crate::replica::settings::SettingsTurn;
 use crate::services::backup::restore::take_address;
 use crate::services::backup::server::BackupServer;
 use crate::services::builtin::Builtins;
@@ -189,7 +190,7 @@ async fn complete(
     extras: Extras,
     progress: &Progress,
 ) -> Result<RunningNode, StartError> {
-    let StartedReplica { group, lifecycle, options, environment, .. } = node;
+    let StartedReplica { group, lifecycle, environment, .. } = node;
     restored(node).await?;
     adopt_format(node).await?;
     let log = Arc::new(SharedLog::new(Arc::clone(group), app_type));
@@ -217,6 +218,7 @@ async fn complete(
     let services = Arc::new(Services {
         group: Arc::clone(group),
         log: Arc::clone(&log),
+        settings: SettingsTurn::default(),
         locks,
         backups,
         groups,
@@ -231,12 +233,7 @@ async fn complete(
         ..expose(node, services, plan.seeds.clone(), program).await
     };
     lifecycle.spawn(grantor);
-    lifecycle.spawn(compare_states(Arc::clone(&log), options.compare_every));
-    if app_type.is_sql {
-        lifecycle.spawn(purge_when_wanted(Arc::clone(group), feed.clone()));
-    }
-    lifecycle.spawn(guard_watches(Arc::clone(group), feed));
-    lifecycle.spawn(count_sessions(log));
+    look_after_app(node, log, feed);
     settle(node, &*started.link.rpc, plan, (!hosts_groups).then_some(catalog), progress).await?;
     if let Some(registered) = registered {
         // Wait until the catalog lists this node, so that new groups can use it. After a timeout, their replicas move here later.
@@ -250,6 +247,17 @@ async fn complete(
         });
     }
     Ok(started)
+}
+
+/// Starts the tasks that watch the application of the default group.
+fn look_after_app(node: &StartedReplica, log: Arc<SharedLog>, feed: Feed) {
+    let StartedReplica { group, lifecycle, options, .. } = node;
+    lifecycle.spawn(compare_states(Arc::clone(&log), options.compare_every));
+    if log.app.is_sql {
+        lifecycle.spawn(purge_when_wanted(Arc::clone(group), feed.clone()));
+    }
+    lifecycle.spawn(guard_watches(Arc::clone(group), feed));
+    lifecycle.spawn(count_sessions(log));
 }
 
 /// Switches a new cluster to format version 3, if the options ask for that.

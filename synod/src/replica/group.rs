@@ -16,7 +16,6 @@ use super::changes::{Changes, Removal};
 use super::erased::AnyService;
 use super::queries::QueryPlaces;
 use super::requests::Serve;
-use super::settings::SettingsTurn;
 use super::space::Space;
 use super::upkeep::shrinking::Shrinker;
 use super::versions::Versions;
@@ -57,7 +56,6 @@ pub(crate) struct DefaultReplica {
     pub(crate) security: crate::net::security::Security,
     pub(crate) space: Space,
     pub(crate) queries: QueryPlaces,
-    pub(crate) settings: SettingsTurn,
     pub(crate) shrinker: Arc<Shrinker>,
     pub(crate) versions: Versions,
     /// Set when another group has written to this node's disk. That advances the node's progress, so that peers recognise an earlier disk image as old.

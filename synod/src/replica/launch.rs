@@ -27,7 +27,6 @@ use super::metrics::{self, meter::ProtocolMeter};
 use super::names::Names;
 use super::priorities::Priorities;
 use super::queries::QueryPlaces;
-use super::settings::SettingsTurn;
 use super::space::Space;
 use super::trace_file::ToFile;
 use super::upkeep::Upkeep;
@@ -241,13 +240,8 @@ impl BoundNode {
         let threads = take(&mut log.threads.0).into_iter().chain(take(&mut snapshots.threads.0)).collect();
 
         let (peers, autopilot) = (network.peers(), options.autopilot.map(Autopilot::new));
-        let (machine, view) = Connected::new(
-            protocol,
-            peers.clone(),
-            autopilot,
-            ProtocolMeter::new(labels),
-            Arc::clone(&stored),
-        );
+        let meter = ProtocolMeter::new(labels);
+        let (machine, view) = Connected::new(protocol, peers.clone(), autopilot, meter, Arc::clone(&stored));
         let mut host = Host::new(machine, log, service.applied());
         if let Some(trace) = trace {
             host.record_to(Box::new(trace));
@@ -279,7 +273,6 @@ impl BoundNode {
             security: Security::of(options),
             space: Space::default(),
             queries: QueryPlaces::new(self.environment.clone()),
-            settings: SettingsTurn::default(),
             shrinker: Shrinker::new(replica, monitor.clone(), policy, self.environment.clone()),
             versions: Versions::default(),
             other_writes: Arc::default(),

@@ -24,7 +24,7 @@ use crate::replica::erased::migration;
 use crate::replica::group::DefaultReplica;
 use crate::replica::metrics::labels;
 use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve as _};
-use crate::replica::settings::Configured;
+use crate::replica::settings::{Configured, SettingsTurn};
 use crate::replica::versions::Needs;
 
 /// How often sessions and failing snapshots are counted.
@@ -41,6 +41,7 @@ pub(crate) struct Services {
     pub(crate) groups: Option<GroupServer>,
     pub(crate) surveyor: Arc<Surveyor>,
     pub(crate) feed: Feed,
+    pub(crate) settings: SettingsTurn,
     pub(crate) environment: Environment,
 }
 
@@ -115,7 +116,7 @@ impl Services {
         // In format version 2, sessions have no owners.
         let is_migrated = (owner.is_some() || self.log.awaits_migration()) && self.log.is_migrated().await?;
         let (node, app) = (&*self.group, self.log.app);
-        Configured { node, app, feed: &self.feed, turn: &node.settings }.prepare(node, &request).await?;
+        Configured { node, app, feed: &self.feed, turn: &self.settings }.prepare(node, &request).await?;
         Ok(self.group.call(owner.filter(|_| is_migrated), request).await)
     }
 

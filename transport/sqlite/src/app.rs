@@ -14,7 +14,7 @@ use synod_service::{App, ApplyError, Frozen, Note, Queries, State, StoreError};
 use crate::database::Database;
 use crate::error::Error;
 use crate::readers::Lent;
-use crate::schema::Scripts;
+use crate::scripts::Scripts;
 use crate::settings::Options;
 use crate::snapshot;
 use crate::transaction::Transaction;

@@ -108,7 +108,7 @@ impl Guard {
         }))?;
         let guard = this.clone();
         connection.update_hook(Some(move |action, _: &str, table: &str, rowid| {
-            guard.lock().note_row(action, table, rowid)
+            guard.lock().note_row(action, table, rowid);
         }))?;
         let guard = this.clone();
         connection.progress_handler(TICK.into(), Some(move || guard.lock().tick()))?;

@@ -16,7 +16,7 @@ use synod_transport::rng::Rng;
 use synod_transport::service::{Service as _, Stamp};
 use tempfile::TempDir;
 
-use crate::schema::Scripts;
+use crate::scripts::Scripts;
 use crate::{Context, Error, SqlApp, Sqlite, Transaction};
 use model::Model;
 

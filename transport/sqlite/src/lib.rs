@@ -11,6 +11,7 @@ mod histories;
 mod math;
 mod readers;
 mod schema;
+mod scripts;
 mod settings;
 mod snapshot;
 mod syntax;

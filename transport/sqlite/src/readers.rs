@@ -110,7 +110,7 @@ impl Lent {
     pub(crate) fn interrupt(&self) -> impl FnOnce() + Send + use<> {
         let running = Arc::clone(&self.running);
         move || {
-            lock(&running).iter().for_each(|it| it.stop(&Error::local("the caller of the query has gone")))
+            lock(&running).iter().for_each(|it| it.stop(&Error::local("the caller of the query has gone")));
         }
     }
 }

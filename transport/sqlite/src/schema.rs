@@ -6,28 +6,10 @@ use rusqlite::fallible_iterator::FallibleIterator as _;
 
 use crate::error::Error;
 use crate::guard::Author;
+use crate::scripts::{Scripts, edited, name};
 use crate::table::{Table, quote};
 use crate::transaction::Transaction;
 use crate::{settings, syntax};
-
-/// The SQL of a program. Version 0 is the schema.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Scripts {
-    pub(crate) schema: &'static str,
-    pub(crate) migrations: &'static [&'static str],
-}
-
-impl Scripts {
-    pub(crate) fn all(self) -> impl Iterator<Item = &'static str> {
-        core::iter::once(self.schema).chain(self.migrations.iter().copied())
-    }
-
-    /// The SQL that leads to this version.
-    pub(crate) fn get(self, version: usize) -> Result<&'static str, Error> {
-        let unknown = || Error::local(format!("this program doesn't have migration {version}; upgrade it"));
-        self.all().nth(version).ok_or_else(unknown)
-    }
-}
 
 /// What dropping a table does to the rows that refer to it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -101,14 +83,6 @@ pub(crate) fn run(tx: &Transaction, version: usize, sql: &str, drops: Drops) -> 
     run().map_err(|error| error.during(format_args!("{} has failed", name(version))))
 }
 
-/// The error for a script that differs from the one that `owner` has run.
-pub(crate) fn edited(version: usize, owner: &str, more: &str) -> Error {
-    let name = name(version);
-    Error::local(format!(
-        "{name} differs from the SQL that {owner} has run; change it back, and add a migration instead{more}"
-    ))
-}
-
 /// Unlike `execute_batch`, this runs each statement to its end, where a write with `RETURNING` can still fail.
 fn run_all(tx: &Transaction, sql: &str) -> Result<(), Error> {
     let mut batch = rusqlite::Batch::new(&tx.connection, sql);
@@ -162,8 +136,4 @@ fn check_definition(connection: &Connection, child: &str) -> Result<(), Error> {
         ))),
         None => Ok(()),
     }
-}
-
-fn name(version: usize) -> String {
-    if version == 0 { "`SqlApp::SCHEMA`".to_owned() } else { format!("migration {version}") }
 }

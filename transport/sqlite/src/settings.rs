@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::Error;
 use crate::functions::mix;
 use crate::growth::{PAGE_BYTES, Room};
-use crate::schema::{Scripts, edited};
+use crate::scripts::{Scripts, edited};
 
 const FORMAT: u8 = 1;
 /// An entry takes no further scripts once it has this many bytes of SQL. A longer script is replaced by its checksum.
