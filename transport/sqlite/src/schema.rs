@@ -48,12 +48,12 @@ impl Schema {
                 Err(unknown) => mismatch = Some(unknown),
             }
         }
-        let has = |pattern| {
-            let sql = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name != '_synod_migrations' AND sql LIKE ?";
-            connection.prepare(sql)?.exists([pattern])
-        };
-        let (has_sequences, has_virtual_tables) = (has("%AUTOINCREMENT%")?, has("CREATE VIRTUAL %")?);
-        let has_external_content = has("CREATE VIRTUAL %(%content%=%")?;
+        let tables = Table::list(connection)?.into_iter().filter(|it| it.name != "_synod_migrations");
+        let (virtuals, others): (Vec<_>, Vec<_>) = tables.partition(|it| it.is_virtual);
+        let has_sequences =
+            others.iter().any(|it| it.definition.to_ascii_uppercase().contains("AUTOINCREMENT"));
+        let has_virtual_tables = !virtuals.is_empty();
+        let has_external_content = virtuals.iter().any(|it| syntax::has_external_content(&it.definition));
         Ok((
             Self { mismatch, has_sequences, has_virtual_tables, has_external_content },
             run.len().saturating_sub(1),

@@ -47,10 +47,18 @@ pub(crate) fn check_script(sql: &str) -> Result<(), Error> {
 }
 
 pub(crate) fn drops_table(sql: &str) -> bool {
-    let is = |(first, second): (&str, &str)| {
-        first.eq_ignore_ascii_case("DROP") && second.eq_ignore_ascii_case("TABLE")
-    };
-    Tokens(sql).zip(Tokens(sql).skip(1)).any(is)
+    has_pair(sql, ["DROP", "TABLE"])
+}
+
+/// Whether the definition of a virtual table has the option `content`, and not just a column of that name.
+pub(crate) fn has_external_content(sql: &str) -> bool {
+    has_pair(sql, ["content", "="])
+}
+
+fn has_pair(sql: &str, [first, second]: [&str; 2]) -> bool {
+    Tokens(sql)
+        .zip(Tokens(sql).skip(1))
+        .any(|(a, b)| a.eq_ignore_ascii_case(first) && b.eq_ignore_ascii_case(second))
 }
 
 /// Words, quoted text and single other characters, without spaces and comments.

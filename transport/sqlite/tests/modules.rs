@@ -128,3 +128,12 @@ fn a_limit_on_the_size_covers_virtual_tables_and_outlasts_a_failed_migration() {
     assert!((0..30).find_map(|_| rig.call(insert.clone()).err()).unwrap().contains("with_max_bytes"));
     rig.run("DELETE FROM texts");
 }
+
+#[test]
+fn a_damaged_index_with_its_own_content_stalls_its_replica() {
+    schema!(Stemmed, "CREATE VIRTUAL TABLE texts USING fts5(content, tokenize = porter)");
+    let mut rig = Rig::<Stemmed>::new().leading();
+    rig.run("INSERT INTO texts VALUES ('a')");
+    rig.outsider().execute("DELETE FROM texts_content", []).unwrap();
+    assert!(rig.batch(&[script(&["SELECT content FROM texts('a')"])]).1.unwrap().contains("missing row"));
+}
