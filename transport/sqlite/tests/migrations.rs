@@ -170,6 +170,17 @@ fn a_script_that_is_too_long_for_an_entry_must_be_equal_on_all_replicas() {
 }
 
 #[test]
+fn a_program_with_another_text_stalls_only_once_the_migration_stays() {
+    schema!(Edited, SCHEMA, "ALTER TABLE t ADD COLUMN price");
+    let mut follower = Rig::<Edited>::new();
+    follower.apply(Rig::<New>::new().replica.settings(u64::MAX).unwrap().unwrap().into()).unwrap();
+    assert!(follower.call(at(1, "SELECT FROM")).unwrap_err().contains("syntax error"));
+    let (replies, stall) =
+        follower.batch(&[at(1, "INSERT INTO t (v) VALUES (1) RETURNING price"), at(0, "SELECT 1")]);
+    assert!(replies == [Ok("7".to_owned())] && stall.unwrap().contains("migration 1 differs"));
+}
+
+#[test]
 fn a_migration_that_the_log_lacks_is_refused() {
     let mut follower = Rig::<New>::new();
     follower.apply(Rig::<Old>::new().replica.settings(u64::MAX).unwrap().unwrap().into()).unwrap();

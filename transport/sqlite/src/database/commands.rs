@@ -115,8 +115,8 @@ impl Database {
         self.options.scripts.get(version)?;
         growth::remove_triggers(&self.tx.connection).map_err(Error::into_local)?;
         scripts.iter().try_for_each(|(next, sql)| schema::run(&self.tx, *next, sql, drops))?;
-        self.load_schema().map_err(Error::into_local)?;
-        self.check_usable()
+        // If this program has another text, it stalls only after the command. A refusal would undo the migration, which may still be corrected.
+        self.load_schema().map_err(Error::into_local)
     }
 
     fn script(&self, version: usize) -> Result<String, Error> {
