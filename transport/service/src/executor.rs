@@ -76,13 +76,12 @@ impl<A: App> Executor<A> {
             Ok(encoded) => encoded,
             Err(error) if error.is_local => return Err(self.fail_at(index, &error)),
             Err(error) => {
-                if error.has_rolled_back {
+                if A::IS_SQL_APP && error.has_rolled_back {
                     self.fail_at(index, &error);
                     self.recover()?;
                 }
                 *outcome = refused(&error.cause);
-                cx.changes.retain(|it| matches!(it, TimerChange::Schedule { outlasts_refusal: true, .. }));
-                return change_timers(&mut self.timers, cx.changes, moment).map(|()| Some(error.cause));
+                return keep_next_runs(&mut self.timers, cx.changes, moment, error);
             }
         };
         if !cx.changes.is_empty() {
@@ -96,10 +95,8 @@ impl<A: App> Executor<A> {
     }
 
     pub(crate) fn adopt(&mut self, index: u64, settings: &[u8]) -> Result<(), StoreError> {
-        let Some(own) = self.app.logged_settings_mut() else {
-            return Err(unreadable(index, &"it has the settings of an SQL application"));
-        };
-        own.adopt(settings).map_err(|error| self.fail_at(index, &error))
+        let adopted = self.app.logged_settings_mut().map_or(Ok(()), |it| it.adopt(settings));
+        adopted.map_err(|error| self.fail_at(index, &error))
     }
 
     pub(crate) fn commit(&mut self, applied: u64, notes: &[Note]) -> Result<(), StoreError> {
@@ -175,6 +172,17 @@ impl<A: App> Executor<A> {
         self.failure = Some(why.clone());
         StoreError::Stalled(why)
     }
+}
+
+/// Sets the timers that outlast this refusal, and returns its reason. It isn't generic, so that it is compiled once.
+fn keep_next_runs(
+    timers: &mut Timers,
+    mut changes: Vec<TimerChange>,
+    moment: Moment,
+    refusal: ApplyError,
+) -> Result<Option<String>, StoreError> {
+    changes.retain(|it| matches!(it, TimerChange::Schedule { outlasts_refusal: true, .. }));
+    change_timers(timers, changes, moment).map(|()| Some(refusal.cause))
 }
 
 fn change_timers(timers: &mut Timers, changes: Vec<TimerChange>, moment: Moment) -> Result<(), StoreError> {

@@ -296,7 +296,11 @@ impl<A: App> Replica<A> {
                 Ok(Reply::Done(outcome))
             }
             Request::Check(leader) => self.compare(index, &leader).map(|()| Reply::Checked),
-            Request::Settings(settings) => self.adopt(index, settings).map(|()| Reply::Checked),
+            // The condition is a constant, so other programs don't compile the call.
+            Request::Settings(settings) if A::IS_SQL_APP => {
+                self.adopt(index, settings).map(|()| Reply::Checked)
+            }
+            Request::Settings(_) => Err(unreadable(index, &"it has the settings of an SQL application")),
             Request::Switch(version) => {
                 self.format = Format::with_version(version).map_err(|error| unreadable(index, &error))?;
                 if self.stored.is_some() {
@@ -344,7 +348,7 @@ impl<A: App> Replica<A> {
             let reply = self.execute(entry, &mut outcome)?;
             replies.push(if has_callers { reply.encode(self.format, &mut encoded) } else { Bytes::new() });
             self.last = entry.position.index.get();
-            if self.app().logged_settings().is_some_and(Settings::need_commit) {
+            if A::IS_SQL_APP && self.app().logged_settings().is_some_and(Settings::need_commit) {
                 self.commit_changes()?;
             }
         }

@@ -65,6 +65,9 @@ impl<A: App> Replica<A> {
 
     /// Tells the node when the settings are outdated.
     pub(super) fn publish_settings(&self) {
+        if !A::IS_SQL_APP {
+            return;
+        }
         if let Some(settings) = self.app().logged_settings() {
             self.executor.feed.set_settings_hold_for(settings.hold_for());
         }
