@@ -156,7 +156,7 @@ pub trait App: State {
         None
     }
 
-    /// Whether the next three methods return anything.
+    /// Whether the next three methods return anything. As a constant, it keeps other programs from compiling the code that uses them.
     #[doc(hidden)]
     const IS_SQL_APP: bool = false;
 

@@ -296,7 +296,6 @@ impl<A: App> Replica<A> {
                 Ok(Reply::Done(outcome))
             }
             Request::Check(leader) => self.compare(index, &leader).map(|()| Reply::Checked),
-            // The condition is a constant, so other programs don't compile the call.
             Request::Settings(settings) if A::IS_SQL_APP => {
                 self.adopt(index, settings).map(|()| Reply::Checked)
             }
