@@ -2,6 +2,7 @@
 
 mod cbor;
 mod error;
+mod legacy;
 mod limits;
 mod order;
 mod pipe;
@@ -15,6 +16,7 @@ use serde::de::DeserializeOwned;
 
 use cbor::{Origin, Summary};
 pub(crate) use error::CodecError;
+pub use legacy::Legacy;
 pub(crate) use limits::{Limits, large_stack, with_large_stack};
 pub use limits::{MAX_DEPTH, MAX_STATE_DEPTH};
 pub(crate) use order::is_unordered;
@@ -25,6 +27,9 @@ use window::with_window;
 /// The prefix that marks a value as CBOR where it could also be postcard: a state, a query, or the answer to a query. These bytes are no valid
 /// varint, length or variant in postcard. The last byte is the format version.
 pub(crate) const MARK: &[u8; 16] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffsynod\x03";
+
+/// Replaces [`MARK`] to tell [`from_snapshot`](crate::from_snapshot) that an earlier release has written the state. It is never stored.
+pub(crate) const EARLIER_MARK: &[u8; 16] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffSYNOD\x03";
 
 /// The format version of [`Format::Cbor`].
 pub(crate) const VERSION: u8 = 3;
@@ -77,11 +82,28 @@ impl Format {
         }
     }
 
-    /// Decodes a state into a type that need not be `Serialize` or `Send`. The checks that encode the value again are therefore skipped.
-    pub(crate) fn decode_foreign<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, CodecError> {
+    /// Like [`decode_accepted`](Self::decode_accepted). `legacy` is set if an earlier release has written the command. Also returns another
+    /// encoding if `decode_accepted` wouldn't get the same value from these bytes.
+    pub(crate) fn decode_entry<T: Serialize + DeserializeOwned>(
+        self,
+        bytes: &[u8],
+        legacy: Option<Legacy>,
+    ) -> Result<(T, Option<Vec<u8>>), CodecError> {
+        match (self, legacy) {
+            (Self::Cbor, Some(legacy)) => legacy::decode_command(bytes, legacy),
+            _ => self.decode_accepted(bytes).map(|command| (command, None)),
+        }
+    }
+
+    /// Decodes a state. `is_earlier` says that an earlier release has written it.
+    pub(crate) fn decode_state<T: Serialize + DeserializeOwned>(
+        self,
+        bytes: &[u8],
+        is_earlier: bool,
+    ) -> Result<T, CodecError> {
         match self {
-            Self::Postcard => positional::decode_unchecked(bytes),
-            Self::Cbor => cbor::decode_foreign(bytes, Limits::STATE),
+            Self::Cbor if is_earlier => legacy::decode_state(bytes),
+            _ => self.decode(bytes, Limits::STATE),
         }
     }
 
@@ -100,7 +122,10 @@ impl Format {
         self,
         command: &T,
     ) -> Result<Vec<u8>, CodecError> {
-        let (bytes, read) = self.draft(command, Limits::MESSAGE)?.read_back::<T>()?;
+        let (bytes, read) = match self {
+            Self::Postcard => self.draft(command, Limits::MESSAGE)?.read_back::<T>()?,
+            Self::Cbor => cbor::encode_command(command)?,
+        };
         // Compare the variants too, because two variants of an untagged enum can have the same encoding.
         if core::mem::discriminant(&read) != core::mem::discriminant(command) {
             return Err(CodecError::new("it reads back as another variant"));
@@ -198,6 +223,17 @@ pub(crate) fn stream_state<T: Serialize + DeserializeOwned + Send>(
             cbor::stream(window, MARK, Limits::STATE)
         }
     })
+}
+
+/// Decodes a state with its mark, into a type that need not be `Serialize` or `Send`. The checks that encode the value again are therefore skipped.
+pub(crate) fn decode_foreign<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+    if let Some(state) = bytes.strip_prefix(EARLIER_MARK) {
+        return cbor::decode_foreign(state, Limits::STATE, Origin::EarlierRelease);
+    }
+    match Format::of(bytes)? {
+        (Format::Postcard, state) => positional::decode_unchecked(state),
+        (Format::Cbor, state) => cbor::decode_foreign(state, Limits::STATE, Origin::Unknown),
+    }
 }
 
 /// Decodes `len` bytes of postcard from a stream, into a type that isn't recursive. `None` if they are invalid.

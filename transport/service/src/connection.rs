@@ -14,7 +14,7 @@ use crate::cluster::{Ask, Cluster, before, retry};
 use crate::codec::{Format, MARK};
 use crate::error::CallError;
 use crate::reply::Reply;
-use crate::request::{Call, Request};
+use crate::request::{Call, FIRST_NUMBER, Request};
 use crate::sessions::MAX_SESSIONS;
 use crate::slots::{Reserved, Slot, Slots};
 
@@ -206,7 +206,7 @@ impl Turn<'_> {
         command: &[u8],
     ) -> Result<Bytes, CallError> {
         let reserved = &mut self.reserved.as_mut().ok_or_else(no_session)?.slot;
-        reserved.number += 1;
+        reserved.number = FIRST_NUMBER.max(reserved.number + 1);
         let Slot { session: client, slot, number } = *reserved;
         Ok(Request::Call(Call { client, slot, number, fence, format, command }).encode())
     }

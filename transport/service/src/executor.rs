@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use synod_transport::store::StoreError;
 
 use crate::app::App;
-use crate::codec::Format;
+use crate::codec::{Format, Legacy};
 use crate::context::{ApplyError, Context, Moment, TimerChange};
 use crate::feed::Feed;
 use crate::panics::catch;
@@ -23,36 +23,44 @@ pub(crate) struct Executor<A> {
     pub(crate) feed: Feed,
     /// The entries whose commands are not executed.
     pub(crate) skipped: BTreeSet<u64>,
+    /// How the commands of earlier clients are read.
+    pub(crate) legacy: Legacy,
     /// The commands since the last commit. `None` if the state is in memory.
-    uncommitted: Option<Vec<(Moment, Format, Vec<u8>)>>,
+    uncommitted: Option<Vec<(Moment, Encoding, Vec<u8>)>>,
     /// The local error that has left the state unusable.
     failure: Option<String>,
 }
 
+/// The format of a command, and how it is read if an earlier release has written it.
+type Encoding = (Format, Option<Legacy>);
+
 /// The command in an entry or a timer.
 pub(crate) struct Command<'a, A: App> {
     index: u64,
-    format: Format,
+    encoding: Encoding,
     bytes: &'a [u8],
-    /// `None` if an operator has skipped this entry.
-    decoded: Option<A::Command>,
+    /// The command, and its encoding for watches if that isn't `bytes`. `None` if an operator has skipped this entry.
+    decoded: Option<(A::Command, Option<Vec<u8>>)>,
 }
 
 impl<A: App> Executor<A> {
     pub(crate) fn new(app: A, timers: Timers, is_stored: bool) -> Self {
         let (feed, skipped, uncommitted) = (Feed::default(), BTreeSet::new(), is_stored.then(Vec::new));
-        Self { app, timers, feed, skipped, uncommitted, failure: None }
+        Self { app, timers, feed, skipped, legacy: Legacy::Later, uncommitted, failure: None }
     }
 
+    /// `is_earlier` says that a release up to 2078c7b4 may have written the command.
     pub(crate) fn read<'a>(
         &self,
         index: u64,
         format: Format,
         bytes: &'a [u8],
+        is_earlier: bool,
     ) -> Result<Command<'a, A>, StoreError> {
-        let decode = || format.decode_accepted(bytes).map_err(|error| unreadable(index, &error));
+        let legacy = is_earlier.then_some(self.legacy);
+        let decode = || format.decode_entry(bytes, legacy).map_err(|error| unreadable(index, &error));
         let decoded = (!self.skipped.contains(&index)).then(decode).transpose()?;
-        Ok(Command { index, format, bytes, decoded })
+        Ok(Command { index, encoding: (format, legacy), bytes, decoded })
     }
 
     /// Executes a command, and fills the empty buffer with the outcome in the format `reply`. `cluster` is the format of new timers.
@@ -63,8 +71,8 @@ impl<A: App> Executor<A> {
         (reply, cluster): (Format, Format),
         outcome: &mut Vec<u8>,
     ) -> Result<Option<String>, StoreError> {
-        let Command { index, format, bytes, decoded } = command;
-        let Some(decoded) = decoded else {
+        let Command { index, encoding, bytes, decoded } = command;
+        let Some((decoded, converted)) = decoded else {
             tracing::warn!("skipped the command in entry {index}");
             *outcome = failure(&format!("an operator has skipped the command in entry {index}"));
             return Ok(None);
@@ -88,9 +96,9 @@ impl<A: App> Executor<A> {
             change_timers(&mut self.timers, cx.changes, moment)?;
         }
         if let Some(uncommitted) = &mut self.uncommitted {
-            uncommitted.push((moment, format, bytes.to_vec()));
+            uncommitted.push((moment, encoding, bytes.to_vec()));
         }
-        self.feed.push(index, (format, bytes), (reply, outcome));
+        self.feed.push(index, (encoding.0, converted.as_deref().unwrap_or(bytes)), (reply, outcome));
         Ok(None)
     }
 
@@ -124,9 +132,10 @@ impl<A: App> Executor<A> {
                 return Err(StoreError::Stalled(format!("{failure}; can't roll back: {}", cause(&error))));
             }
         }
-        for (moment, format, bytes) in self.uncommitted.iter().flatten() {
+        for (moment, (format, legacy), bytes) in self.uncommitted.iter().flatten() {
             let index = moment.index;
-            let command = format.decode_accepted(bytes).map_err(|error| unreadable(index, &error))?;
+            let (command, _) =
+                format.decode_entry(bytes, *legacy).map_err(|error| unreadable(index, &error))?;
             let executed = catch(|| self.app.execute(command, &mut Context::new(*moment)));
             // A refusal counts as a failure too, because this command succeeded the first time.
             if let Err(error) = executed.map_err(|panic| panicked(index, &panic))? {

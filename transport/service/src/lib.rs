@@ -50,7 +50,7 @@ pub use watch::{Change, Watch};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::cluster::Backoff;
-    pub use crate::codec::stream_own;
+    pub use crate::codec::{Legacy, stream_own};
     pub use crate::connection::ClientSession;
     pub use crate::context::refused_after_rollback;
     pub use crate::error::DISK_FULL;

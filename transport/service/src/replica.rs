@@ -15,7 +15,7 @@ use synod_transport::service::{Frozen, Service, Timing};
 use synod_transport::store::StoreError;
 
 use crate::app::App;
-use crate::codec::{Format, Limits, VERSION, with_large_stack};
+use crate::codec::{EARLIER_MARK, Format, Legacy, Limits, MARK, VERSION, with_large_stack};
 use crate::database::{Database, owner_note, take_owner};
 use crate::digest::Digests;
 use crate::executor::{Executor, unreadable};
@@ -24,10 +24,10 @@ use crate::feed::Feed;
 use crate::guard;
 use crate::query::Queries;
 use crate::reply::{Reply, fenced, read_outcome};
-use crate::request::{Call, Request};
+use crate::request::{Call, FIRST_NUMBER, Request};
 use crate::sessions::Sessions;
 use crate::settings::Settings;
-use crate::snapshot_head::{Notes, format_note, freeze, read_head, read_notes, stream_head};
+use crate::snapshot_head::{FORMAT_NOTE, Notes, format_note, freeze, read_head, read_notes, stream_head};
 use crate::state::Note;
 use crate::watch::Watch;
 
@@ -62,7 +62,7 @@ impl<A: App> Replica<A> {
         let (stored, notes) = app.stored()?.unzip();
         let mut notes = notes.unwrap_or_default();
         let database = Database { owner: take_owner(&mut notes), ..Database::default() };
-        let Notes { mut sessions, timers, extension, format } = read_notes(notes)?;
+        let Notes { mut sessions, timers, extension, format, .. } = read_notes(notes)?;
         let (mut executor, last) = (Executor::new(app, timers, stored.is_some()), stored.unwrap_or(0));
         if stored.is_some() {
             sessions.take_changes()?;
@@ -109,6 +109,12 @@ impl<A: App> Replica<A> {
         }
         self.unsaved.push(owner_note(owner));
         if awaits_restore { Ok(()) } else { self.commit_changes() }
+    }
+
+    /// Says which release has applied the commands of earlier clients.
+    #[doc(hidden)]
+    pub fn set_legacy(&mut self, legacy: Legacy) {
+        self.executor.legacy = legacy;
     }
 
     /// Doesn't execute the command in this entry, for example because the application panics on it. Its client gets
@@ -265,7 +271,7 @@ impl<A: App> Replica<A> {
             }
             Request::Call(Call { client, slot, number, fence, format, command }) => {
                 // Decode the command even if it is a retry, so that all nodes that can't read it stall at the same entry.
-                let command = self.executor.read(index, format, command)?;
+                let command = self.executor.read(index, format, command, number < FIRST_NUMBER)?;
                 let is_admitted =
                     fence.map_or(Ok(true), |fence| self.extension.get().map(|it| it.admits(fence)))?;
                 self.sessions.once(index, (client, slot, number), outcome, |outcome| {
@@ -277,13 +283,13 @@ impl<A: App> Replica<A> {
                 })
             }
             Request::Plain(format, command) => {
-                let command = self.executor.read(index, format, command)?;
+                let command = self.executor.read(index, format, command, true)?;
                 self.executor.run(command, (self.format, self.format), outcome)?;
                 Ok(Reply::Done(outcome))
             }
             Request::Stamp(stamp) => {
                 if let Some((id, timer)) = self.executor.timers.advance(index, stamp) {
-                    let command = self.executor.read(index, timer.format, &timer.command)?;
+                    let command = self.executor.read(index, timer.format, &timer.command, false)?;
                     if let Some(why) = self.executor.run(command, (self.format, self.format), outcome)? {
                         self.executor.feed.report_refused_timer(id, index, &why);
                     }
@@ -355,13 +361,21 @@ impl<A: App> Replica<A> {
     }
 
     /// Restores a state that the application's version `version` has written.
-    fn restore_state(&mut self, version: u32, snapshot: &mut dyn Read) -> Result<(), StoreError> {
+    fn restore_state(
+        &mut self,
+        version: u32,
+        is_earlier: bool,
+        snapshot: &mut dyn Read,
+    ) -> Result<(), StoreError> {
+        let restore = if is_earlier { A::restore_earlier } else { A::restore };
         if version == A::VERSION {
-            return self.executor.app.restore(snapshot);
+            return restore(&mut self.executor.app, snapshot);
         }
         let mut state = Vec::new();
         snapshot.read_to_end(&mut state)?;
-        if let Some(app) = with_large_stack(|| Ok(A::upgrade(version, &state)))? {
+        let as_earlier = || Some([EARLIER_MARK, state.strip_prefix(MARK).filter(|_| is_earlier)?].concat());
+        let upgrade = || A::upgrade(version, &state).or_else(|| A::upgrade(version, &as_earlier()?));
+        if let Some(app) = with_large_stack(|| Ok(upgrade()))? {
             self.executor.app = app;
             return self.database.directory.as_ref().map_or(Ok(()), |it| self.executor.app.open_in(it));
         }
@@ -375,7 +389,7 @@ impl<A: App> Replica<A> {
         if version < A::VERSION || Format::of(&state)?.0 == Format::Postcard {
             return Err(refused("`App::upgrade` doesn't convert it"));
         }
-        self.executor.app.restore(&mut state.as_slice()).map_err(|error| match error {
+        restore(&mut self.executor.app, &mut state.as_slice()).map_err(|error| match error {
             StoreError::Fatal(why) => refused(&why),
             other => other,
         })
@@ -410,7 +424,7 @@ impl<A: App> Replica<A> {
         let sessions = self.sessions.notes()?.into_iter().map(|(key, _)| key);
         let keys = sessions.chain(self.executor.timers.stored().keys()).chain(self.extension.keys());
         let mut changes = self.unsaved.clone();
-        changes.extend(keys.map(|key| (key, None)).chain(notes.iter().cloned()));
+        changes.extend(keys.chain([FORMAT_NOTE]).map(|key| (key, None)).chain(notes.iter().cloned()));
         Ok(changes)
     }
 }
@@ -462,7 +476,7 @@ impl<A: App> Service for Replica<A> {
         let changes = self.stored.map(|_| self.replacement(&notes)).transpose()?;
         let mut notes = read_notes(notes)?;
         let restored = self.executor.prepare_restore().and_then(|()| {
-            self.restore_state(version, snapshot)?;
+            self.restore_state(version, notes.is_earlier, snapshot)?;
             changes.map_or(Ok(()), |changes| self.executor.app.commit(last, &changes))
         });
         // Allow a retry only for the same version: `App::upgrade` replaces the application itself, which no rollback undoes.

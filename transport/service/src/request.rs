@@ -35,6 +35,9 @@ use crate::digest::{Digest, Fingerprint, MAX_LAYOUTS, VERSION_MASK};
 const HAS_VERSION: u64 = 1 << 63;
 const VERSION_SHIFT: u32 = 55;
 const OWNED: u8 = 10;
+/// The number of the first command in a slot. Clients up to 2078c7b4 begin with 1, so the number tells their commands from new ones, which get
+/// stricter checks. Nodes of every release accept any number that is higher than the last.
+pub(crate) const FIRST_NUMBER: u64 = 1 << 63;
 /// The bytes that a request of kind 8 takes besides the fence and the command.
 const CALL_BYTES: usize = 24;
 const STAMP_BYTES: usize = 25;

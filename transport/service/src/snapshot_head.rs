@@ -18,7 +18,9 @@ use crate::timers::Timers;
 
 /// The key of the note with the format version. The others are sessions, whose keys are log indexes, or belong to the timers or the extension.
 /// It fits a signed column.
-const FORMAT_NOTE: u64 = u64::MAX >> 1;
+pub(crate) const FORMAT_NOTE: u64 = u64::MAX >> 1;
+/// Follows the format version in its note. Releases up to 2078c7b4 ignore this byte, and don't copy it into their own snapshots.
+const IS_NEW: u8 = 1;
 
 /// Puts the head of a snapshot before the application's state. It isn't generic, so that it is compiled once.
 pub(crate) fn freeze(
@@ -61,7 +63,7 @@ pub fn extension_section(snapshot: &mut dyn Read) -> Result<Option<Vec<u8>>, Sto
 
 /// The note with the format version. A postcard cluster has no such note, so that nodes of format version 2 can read its state.
 pub(crate) fn format_note(format: Format) -> Vec<Note> {
-    Vec::from_iter((format == Format::Cbor).then(|| (FORMAT_NOTE, Some(vec![VERSION]))))
+    Vec::from_iter((format == Format::Cbor).then(|| (FORMAT_NOTE, Some(vec![VERSION, IS_NEW]))))
 }
 
 /// What the notes of a snapshot or a database contain.
@@ -70,6 +72,8 @@ pub(crate) struct Notes {
     pub(crate) timers: Timers,
     pub(crate) extension: Vec<Note>,
     pub(crate) format: Format,
+    /// Whether d5204a4 or 2078c7b4 has written them, in a cluster that uses CBOR.
+    pub(crate) is_earlier: bool,
 }
 
 pub(crate) fn read_notes(mut notes: Vec<Note>) -> Result<Notes, StoreError> {
@@ -86,6 +90,7 @@ pub(crate) fn read_notes(mut notes: Vec<Note>) -> Result<Notes, StoreError> {
         timers: Timers::from_notes(timers)?,
         extension,
         format,
+        is_earlier: note.as_deref() == Some(&[VERSION]),
     })
 }
 

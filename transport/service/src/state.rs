@@ -9,7 +9,9 @@ use serde::de::DeserializeOwned;
 use synod_transport::service::Frozen;
 use synod_transport::store::StoreError;
 
-use crate::codec::{CodecError, Draft, Format, Limits, Pipe, pipe_state, stream_state, with_large_stack};
+use crate::codec::{
+    CodecError, Draft, Format, Limits, Pipe, decode_foreign, pipe_state, stream_state, with_large_stack,
+};
 use crate::digest::{Fingerprint, FrozenFingerprint};
 use crate::freezing::{Deferred, encode_at_once_from_now_on, freeze};
 
@@ -87,6 +89,12 @@ pub trait State: Send + 'static {
         self.restore(snapshot).map(|()| true)
     }
 
+    /// Like [`restore`](Self::restore), for a snapshot of an earlier release.
+    #[doc(hidden)]
+    fn restore_earlier(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
+        self.restore(snapshot)
+    }
+
     /// Like [`freeze`](Self::freeze), in the format of the cluster.
     #[doc(hidden)]
     fn freeze_as(&self, _format: Format) -> Result<Frozen, StoreError> {
@@ -117,11 +125,11 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
-        let mut bytes = Vec::new();
-        snapshot.read_to_end(&mut bytes)?;
-        let unreadable = |error| StoreError::Fatal(format!("this program can't read the state: {error}"));
-        *self = read(&bytes).map_err(unreadable)?;
-        Ok(())
+        read(snapshot, false).map(|state| *self = state)
+    }
+
+    fn restore_earlier(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
+        read(snapshot, true).map(|state| *self = state)
     }
 
     fn restore_streaming(&mut self, snapshot: &mut dyn Read, len: u64) -> Result<bool, StoreError> {
@@ -151,11 +159,11 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
 /// Reads a state that was written through serde, for [`App::upgrade`](crate::App::upgrade). `None` if `T` can't read all of it; the cause
 /// is logged. Give `T` all variants of the old type: it isn't noticed if `#[serde(other)]` takes one in.
 pub fn from_snapshot<T: DeserializeOwned>(snapshot: &[u8]) -> Option<T> {
-    let read = Format::of(snapshot).and_then(|(format, state)| format.decode_foreign(state));
-    read.inspect_err(|error| {
-        tracing::warn!("`{}` can't read the state: {error}", core::any::type_name::<T>());
-    })
-    .ok()
+    decode_foreign(snapshot)
+        .inspect_err(|error| {
+            tracing::warn!("`{}` can't read the state: {error}", core::any::type_name::<T>());
+        })
+        .ok()
 }
 
 /// The encoding of a state.
@@ -213,7 +221,13 @@ fn frozen(mark: &'static [u8], encoded: Deferred<(&'static [u8], Vec<u8>)>) -> F
     })
 }
 
-fn read<T: Serialize + DeserializeOwned + Send>(snapshot: &[u8]) -> Result<T, CodecError> {
-    let (format, state) = Format::of(snapshot)?;
-    with_large_stack(|| format.decode(state, Limits::STATE))
+fn read<T: Serialize + DeserializeOwned + Send>(
+    snapshot: &mut dyn Read,
+    is_earlier: bool,
+) -> Result<T, StoreError> {
+    let mut bytes = Vec::new();
+    snapshot.read_to_end(&mut bytes)?;
+    Format::of(&bytes)
+        .and_then(|(format, state)| with_large_stack(|| format.decode_state(state, is_earlier)))
+        .map_err(|error| StoreError::Fatal(format!("this program can't read the state: {error}")))
 }

@@ -37,7 +37,7 @@ synod_plant::faults! {
 
     /// Lets a type ignore a stored field.
     IgnoreFields = "ignore-fields" breaks "a renamed field is not defaulted"
-        edit("codec::cbor::decode", "doubts.is_none()", "true");
+        edit("codec::cbor::decode_with", "doubts.is_none()", "true");
 
     /// Trusts what serde reads from its own buffer.
     TrustBuffers = "trust-buffers" breaks "a renamed field is not defaulted"
@@ -65,7 +65,7 @@ synod_plant::faults! {
 
     /// Forgets the commands that a rollback has undone.
     NoRedo = "no-redo" breaks "a local error loses no command"
-        edit("executor::run", "uncommitted.push((moment, format, bytes.to_vec()))", "()");
+        edit("executor::run", "uncommitted.push((moment, encoding, bytes.to_vec()))", "()");
 
     /// Executes a fenced command of a group without evaluating its permit.
     IgnorePermit = "ignore-permit" breaks "no command follows one under a later grant"

@@ -26,7 +26,7 @@ use super::window::Window;
 use item::Document;
 pub(super) use lost::Origin;
 pub(super) use output::{Encoded, Summary};
-use read::Doubts;
+use read::{Doubts, RenamedField};
 use renames::Renames;
 
 /// The initial capacity of an encoding's buffer. Most commands fit, so their buffer never grows.
@@ -65,16 +65,42 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(
     limits: Limits,
     origin: Origin,
 ) -> Result<T, CodecError> {
-    let first = match read::read::<T>(bytes, limits.depth, None) {
-        Ok((value, doubts)) if doubts.is_none() || encodes_to(&value, bytes, limits)? => return Ok(value),
+    decode_with(bytes, limits, origin, true).map(|(value, _)| value)
+}
+
+/// Like [`decode`], and also returns the fields that `T` writes under another name than it reads. Without `finds_renames`, `T` ignores those.
+pub(super) fn decode_with<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    limits: Limits,
+    origin: Origin,
+    finds_renames: bool,
+) -> Result<(T, Vec<RenamedField>), CodecError> {
+    let first = match read::read::<T>(bytes, limits.depth, origin, None) {
+        Ok((value, doubts)) if doubts.is_none() || encodes_to(&value, bytes, limits)? => {
+            return Ok((value, Vec::new()));
+        }
         Ok((value, doubts)) => Ok((encode_marked(&value, limits)?, doubts)),
         Err(error) => Err(error),
     };
-    let renames = examine(bytes, origin, first, &|bytes, renames| {
-        let (value, doubts) = read::read::<T>(bytes, limits.depth, renames)?;
+    let renames = examine(bytes, origin, finds_renames, first, &|bytes, renames| {
+        let (value, doubts) = read::read::<T>(bytes, limits.depth, origin, renames)?;
         Ok((encode_marked(&value, limits)?, doubts))
     })?;
-    read::read(bytes, limits.depth, renames.as_ref()).map(|(value, _)| value)
+    read::read(bytes, limits.depth, origin, renames.as_ref()).map(|(value, doubts)| (value, doubts.renamed))
+}
+
+/// Encodes a command so that every release reads the same value from it, and returns that value too.
+///
+/// If a field has a one-way rename and may be absent, release d5204a4 ignores the written name. Such a field gets the name that `T` reads.
+pub(super) fn encode_command<T: Serialize + DeserializeOwned>(
+    command: &T,
+) -> Result<(Vec<u8>, T), CodecError> {
+    let bytes = encode(command, Limits::MESSAGE)?;
+    let (value, renamed) = decode_with(&bytes, Limits::MESSAGE, Origin::SameTypes, true)?;
+    if renamed.is_empty() || read::read::<T>(&bytes, Limits::MESSAGE.depth, Origin::Unknown, None).is_err() {
+        return Ok((bytes, value));
+    }
+    Ok((rename(&bytes, &renamed)?, value))
 }
 
 /// Like [`decode`], as far as that is possible without the stored bytes. The window has already consumed `prefix`.
@@ -83,7 +109,7 @@ pub(super) fn stream<T: Serialize + DeserializeOwned>(
     prefix: &[u8],
     limits: Limits,
 ) -> Option<T> {
-    let (value, doubts) = read::read_from::<T>(&mut *window, limits.depth, None).ok()?;
+    let (value, doubts) = read::read_from::<T>(&mut *window, limits.depth, Origin::Unknown, None).ok()?;
     if doubts.is_none() {
         return Some(value);
     }
@@ -94,10 +120,26 @@ pub(super) fn stream<T: Serialize + DeserializeOwned>(
 
 /// Like [`decode`], for a type that can't be encoded again. This doesn't notice an unknown variant that `#[serde(other)]` absorbs, nor numbers that
 /// are rounded or duplicates that are dropped in values that serde buffers.
-pub(super) fn decode_foreign<T: DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<T, CodecError> {
-    let (value, doubts) = read::read::<T>(bytes, limits.depth, None)?;
-    check_foreign(bytes, &doubts, &|bytes| read::read::<T>(bytes, limits.depth, None).is_ok())?;
+pub(super) fn decode_foreign<T: DeserializeOwned>(
+    bytes: &[u8],
+    limits: Limits,
+    origin: Origin,
+) -> Result<T, CodecError> {
+    let (value, doubts) = read::read::<T>(bytes, limits.depth, origin, None)?;
+    check_foreign(bytes, origin, &doubts, &|bytes| {
+        read::read::<T>(bytes, limits.depth, origin, None).is_ok()
+    })?;
     Ok(value)
+}
+
+fn rename(stored: &[u8], fields: &[RenamedField]) -> Result<Vec<u8>, CodecError> {
+    let (mut bytes, mut copied) = (Vec::with_capacity(stored.len()), 0);
+    for (key, name) in fields {
+        bytes.extend(stored.get(copied..key.start).unwrap_or_default());
+        (bytes, copied) = (append(name, Limits::MESSAGE, bytes)?, key.end);
+    }
+    bytes.extend(stored.get(copied..).unwrap_or_default());
+    Ok(bytes)
 }
 
 fn encodes_to(value: &impl Serialize, bytes: &[u8], limits: Limits) -> Result<bool, CodecError> {
@@ -114,10 +156,12 @@ type Recoded = Result<(Encoded, Doubts), CodecError>;
 fn examine<'a>(
     stored: &'a [u8],
     origin: Origin,
+    finds_renames: bool,
     first: Recoded,
     recode: &dyn Fn(&[u8], Option<&Renames<'_>>) -> Recoded,
 ) -> Result<Option<Renames<'a>>, CodecError> {
     let renames = match &first {
+        _ if !finds_renames => None,
         Ok((_, doubts)) if doubts.ignored.is_empty() && !doubts.has_unknown_variant => None,
         first => Renames::search(stored, first.as_ref().ok().map(|(kept, _)| kept), &|renames| {
             recode(stored, Some(renames)).and_then(|(kept, _)| kept.sorted()).ok()
@@ -132,10 +176,15 @@ fn examine<'a>(
     Ok(renames)
 }
 
-fn check_foreign(stored: &[u8], doubts: &Doubts, accepts: &dyn Fn(&[u8]) -> bool) -> Result<(), CodecError> {
+fn check_foreign(
+    stored: &[u8],
+    origin: Origin,
+    doubts: &Doubts,
+    accepts: &dyn Fn(&[u8]) -> bool,
+) -> Result<(), CodecError> {
     lost::check_ignored((stored, &doubts.ignored), (&[], &[]))?;
     let document = Document::new(stored);
-    for set in &doubts.sets {
+    for set in doubts.sets.iter().filter(|_| origin != Origin::EarlierRelease) {
         if document.item(*set)?.has_duplicates()? {
             return Err(CodecError::duplicates());
         }

@@ -2,6 +2,7 @@
 
 pub(crate) mod changes;
 mod comparing;
+mod earlier;
 mod failures;
 mod freezing;
 mod generated;

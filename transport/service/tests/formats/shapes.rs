@@ -185,13 +185,14 @@ fn bytes_take_no_more_room_than_they_have() {
 fn the_stored_bytes_never_change() {
     let state = vec![(Tagged::Unit, Skipping::Get(7), Some(None::<u8>), vec![1u8], -1.5f32)];
     let snapshot = Single::new(Format::Cbor, Keep::<_>(state)).snapshot().unwrap();
-    let head = b"\x0f\0\0\0\0\0\0\0\x00\x01\x01\xff\xff\xff\xff\xff\xff\xff\xff\x7f\x01\x01\x03";
+    // Releases up to 2078c7b4 write the format's note without its last byte, and ignore that byte.
+    let head = b"\x10\0\0\0\0\0\0\0\x00\x01\x01\xff\xff\xff\xff\xff\xff\xff\xff\x7f\x01\x02\x03\x01";
     let mark = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffsynod\x03";
     let value =
         b"\x81\x85\xa1\x64type\x64unit\xa1\x63Get\x07\xd9\x53\x6f\xf6\xd8\x40\x41\x01\xfa\xbf\xc0\0\0";
     assert_eq!(snapshot, [&head[..], mark, value].concat());
 
-    for version in [head.len() - 1, head.len() + mark.len() - 1] {
+    for version in [head.len() - 2, head.len() + mark.len() - 1] {
         let mut newer = snapshot.clone();
         newer[version] = 4;
         assert_says(

@@ -96,6 +96,39 @@ impl<A: App> Cluster for Single<A> {
     async fn sleep(&self, _: Duration) {}
 }
 
+/// Passes requests on to a cluster, and keeps the last call.
+pub(crate) struct Recorder(Arc<dyn Cluster>, Mutex<Bytes>);
+
+impl Recorder {
+    pub(crate) fn new(cluster: Arc<dyn Cluster>) -> Arc<Self> {
+        Arc::new(Self(cluster, Mutex::default()))
+    }
+
+    pub(crate) fn client<A: App>(self: &Arc<Self>) -> Client<A> {
+        Client::new(Arc::clone(self) as Arc<dyn Cluster>)
+    }
+
+    pub(crate) fn last_call(&self) -> Bytes {
+        self.1.lock().unwrap().clone()
+    }
+}
+
+#[async_trait]
+impl Cluster for Recorder {
+    async fn ask(&self, ask: &Ask) -> Answer {
+        if let Ask::Call(request) = ask {
+            *self.1.lock().unwrap() = request.clone();
+        }
+        self.0.ask(ask).await
+    }
+
+    fn now(&self) -> Instant {
+        Instant::ZERO
+    }
+
+    async fn sleep(&self, _: Duration) {}
+}
+
 /// Nothing in these tests ever waits.
 pub(crate) fn now<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {

@@ -47,6 +47,8 @@ pub(in crate::codec) enum Origin {
     /// untagged enum has read it.
     SameTypes,
     Unknown,
+    /// Any types of an earlier release. Release d5204a4 rounded numbers and merged duplicates without an error, so those aren't losses here.
+    EarlierRelease,
 }
 
 /// Fails if the deserializer was told to skip a field. `stored` and `kept` are bytes, with the offsets of the skipped values. `kept` is
@@ -138,6 +140,9 @@ impl<'a> Comparison<'a> {
             let Some((stored, kept)) = stored.number().zip(kept.number()) else {
                 return self.collections(stored, kept, None, place);
             };
+            if self.origin == Origin::EarlierRelease {
+                return Ok(());
+            }
             return stored.check_kept(kept).map_err(|cause| changed(place.field, &cause));
         };
         match mark.role {
@@ -243,7 +248,7 @@ impl<'a> Comparison<'a> {
         } else {
             pairing.pair_by(|_| ());
         }
-        if let Some(mark) = unique.filter(|_| after < before) {
+        if let Some(mark) = unique.filter(|_| after < before && self.origin != Origin::EarlierRelease) {
             let is_filtered = |this: &Self| !this.is_merged(stored, &pairing.stored).unwrap_or(true);
             if !self.ask(Question::Filtered(place, mark.type_name), is_filtered)? {
                 return Err(changed(place.field, &CodecError::duplicates()));

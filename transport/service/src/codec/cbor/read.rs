@@ -7,6 +7,7 @@
 use core::any::type_name;
 use core::mem::take;
 use core::num::Saturating;
+use core::ops::Range;
 use std::borrow::Cow;
 
 use minicbor::Decoder;
@@ -18,6 +19,7 @@ use serde::de::{self, Deserialize, DeserializeOwned, DeserializeSeed, Deserializ
 
 use super::head::{Head, Scalar};
 use super::input::{Input, Names, has_next};
+use super::lost::Origin;
 use super::number::{Float, Number};
 use super::renames::{Expected, Renames};
 use super::tags;
@@ -30,6 +32,9 @@ type Read<T> = Result<T, CodecError>;
 const INITIAL_F32: u8 = 0xfa;
 const INITIAL_F64: u8 = 0xfb;
 
+/// Where a key is stored, and the name under which its type reads that field.
+pub(super) type RenamedField = (Range<usize>, &'static str);
+
 /// The ways in which a type may have lost a part of its input.
 #[derive(Default)]
 pub(super) struct Doubts {
@@ -40,6 +45,8 @@ pub(super) struct Doubts {
     /// Whether serde has buffered a map or an array, so that fields may have been dropped unseen.
     pub(super) may_have_buffered_fields: bool,
     pub(super) has_unknown_variant: bool,
+    /// The keys that were read as a field with another name, in order.
+    pub(super) renamed: Vec<RenamedField>,
     /// Whether serde has buffered any value, or read keys or elements that may be equal. A stream has no offsets, so it sets this instead of
     /// adding to `ignored` and `sets`.
     is_unseen: bool,
@@ -55,18 +62,20 @@ impl Doubts {
 pub(super) fn read<T: DeserializeOwned>(
     bytes: &[u8],
     max_depth: usize,
+    origin: Origin,
     renames: Option<&Renames<'_>>,
 ) -> Read<(T, Doubts)> {
-    read_from(Decoder::new(bytes), max_depth, renames)
+    read_from(Decoder::new(bytes), max_depth, origin, renames)
 }
 
 pub(super) fn read_from<'de, T: DeserializeOwned>(
     input: impl Input<'de>,
     max_depth: usize,
+    origin: Origin,
     renames: Option<&'de Renames<'de>>,
 ) -> Read<(T, Doubts)> {
     let (doubts, fields) = Default::default();
-    let mut reader = Reader { input, depth: 0, max_depth, doubts, fields, renames };
+    let mut reader = Reader { input, depth: 0, max_depth, origin, doubts, fields, renames };
     let value = T::deserialize(&mut reader)?;
     match reader.input.remaining() {
         0 => Ok((value, reader.doubts)),
@@ -78,6 +87,7 @@ struct Reader<'de, I> {
     input: I,
     depth: usize,
     max_depth: usize,
+    origin: Origin,
     doubts: Doubts,
     /// The struct that the next identifier probably names a field of.
     fields: Expected,
@@ -151,6 +161,9 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
     }
 
     fn check_fits(&mut self, float: Float) -> Read<()> {
+        if self.origin == Origin::EarlierRelease {
+            return Ok(());
+        }
         self.input.peek(|input| Ok(Number::read(input)))?.map_or(Ok(()), |number| number.check_fits(float))
     }
 
@@ -174,7 +187,9 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
             Ok(name.and_then(|name| renames.resolve(fields, name)))
         })?;
         let Some(field) = index.and_then(|index| fields.names.get(index)) else { return Ok(None) };
+        let start = self.input.offset();
         self.input.variant_name()?;
+        self.doubts.renamed.extend(start.zip(self.input.offset()).map(|(start, end)| (start..end, *field)));
         Ok(Some(field))
     }
 
@@ -227,7 +242,7 @@ macro_rules! items {
 macro_rules! integers {
     ($($method:ident($type:ty) as $visit:ident),*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-            if is_same::<V::Value, Saturating<$type>>() {
+            if is_same::<V::Value, Saturating<$type>>() && self.origin != Origin::EarlierRelease {
                 return visitor.$visit(<$type>::deserialize(self)?);
             }
             self.item(visitor)
@@ -513,14 +528,17 @@ mod tests {
             name: 3,
         };
         let bytes = super::super::encode(&tree(tree(Tree::A)), crate::codec::Limits::MESSAGE).unwrap();
-        let (value, doubts) = read::<Tree>(&bytes, 9, None).unwrap();
+        let (value, doubts) = read::<Tree>(&bytes, 9, Origin::Unknown, None).unwrap();
         assert_eq!((value, doubts.is_none()), (tree(tree(Tree::A)), true));
-        assert!((0..bytes.len()).all(|len| read::<Tree>(&bytes[..len], 9, None).is_err()));
+        assert!((0..bytes.len()).all(|len| read::<Tree>(&bytes[..len], 9, Origin::Unknown, None).is_err()));
         assert_eq!(
-            read::<Tree>(b"\x78\x01A", 9, None).unwrap().0,
+            read::<Tree>(b"\x78\x01A", 9, Origin::Unknown, None).unwrap().0,
             Tree::A,
             "a length that isn't the shortest"
         );
-        assert!(read::<Tree>(b"\x61\xff", 9, None).is_err() && read::<Tree>(b"\x41A", 9, None).is_err());
+        assert!(
+            read::<Tree>(b"\x61\xff", 9, Origin::Unknown, None).is_err()
+                && read::<Tree>(b"\x41A", 9, Origin::Unknown, None).is_err()
+        );
     }
 }
