@@ -8,6 +8,7 @@ mod gossip;
 mod hairpin;
 #[cfg(feature = "http")]
 pub(crate) mod health;
+mod inheritance;
 mod joining;
 pub(crate) mod progress;
 pub(crate) mod readiness;

@@ -195,6 +195,9 @@ pub(crate) struct Description {
     /// Set if it is preferred as a leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) candidacy: Option<Candidacy>,
+    /// Whether it reads the commands of earlier clients like d5204a4, because its cluster was upgraded from that release.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) reads_like_d5204a4: bool,
 }
 
 /// A node that is about to start as the only member of its cluster. If several see each other, the lowest in this order starts.

@@ -34,7 +34,7 @@ const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks a cluster to add this node as a learner.
 pub(super) struct Joiner {
-    cluster: Router,
+    cluster: Arc<Router>,
     joining: Joining,
     progress: Progress,
 }
@@ -46,11 +46,12 @@ impl Joiner {
         earlier: Option<NodeIdentity>,
         progress: Progress,
     ) -> Self {
-        Self {
-            cluster: Router::new(network, joining.seeds.clone(), earlier.map(|identity| identity.cluster)),
-            joining,
-            progress,
-        }
+        let cluster = Router::new(network, joining.seeds.clone(), earlier.map(|identity| identity.cluster));
+        Self { cluster: Arc::new(cluster), joining, progress }
+    }
+
+    pub(super) fn cluster(&self) -> Arc<Router> {
+        Arc::clone(&self.cluster)
     }
 
     /// Waits until the node is a learner.
@@ -100,7 +101,7 @@ impl Joiner {
 
     /// Leaves the cluster after the start has failed. The next start joins again.
     pub(super) async fn withdraw(&self, id: NodeId) {
-        let response = until_final(&self.cluster, &Request::Remove { id: id.get() }, DEFAULT_TIMEOUT).await;
+        let response = until_final(&*self.cluster, &Request::Remove { id: id.get() }, DEFAULT_TIMEOUT).await;
         if !matches!(response, Response::Done(_)) {
             tracing::warn!(
                 "this node is still learner {id} of the cluster; start it again, or remove it: {response}"

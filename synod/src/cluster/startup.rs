@@ -2,18 +2,20 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synod_node::{Consistency, ReadError, Status};
 use synod_service::Format;
-use synod_service::internal::{Extension, Feed};
+use synod_service::internal::{Extension, Feed, Legacy};
 use synod_tcp::Tcp;
 
 use super::app::AnyApp;
 use super::entry::{Entry, Plan, enter};
 use super::hairpin::Hairpin;
-use super::joining::{JoinTask, follow_advice};
+use super::inheritance::{Claimed, claim};
+use super::joining::{JoinTask, Joiner, follow_advice};
 use super::progress::Progress;
 use super::repair::Repair;
 use super::running::RunningNode;
@@ -24,7 +26,7 @@ use crate::base::message::catalog::check_name;
 use crate::base::message::program::Program;
 use crate::base::options::NodeOptions;
 use crate::base::retry::Retry;
-use crate::net::rpc::{Request, Response, Rpc, until_final};
+use crate::net::rpc::{Request, Response, Router, Rpc, until_final};
 use crate::replica::database::Unchecked;
 use crate::replica::erased::{AnyService, AppType, migration};
 use crate::replica::group::DefaultReplica;
@@ -101,7 +103,7 @@ pub(super) struct Startup {
 
 impl Startup {
     pub(crate) async fn run(self, name: Option<String>, entry: Entry) -> Result<RunningNode, StartError> {
-        let Self { mut bound, found, app, skipped, extras, hairpin, progress } = self;
+        let Self { mut bound, found, app, skipped, mut extras, hairpin, progress } = self;
         let (app_type, builtins) = (app.app_type, extras.builtins());
         let entered = async {
             let directory = match found {
@@ -125,9 +127,11 @@ impl Startup {
             }
         };
         let identity = directory.record.node_identity;
-        progress.report("restoring its state from the snapshot and the log");
-        let started = match claim_and_run(bound, directory, replica).await {
-            Ok((replica, feed)) => {
+        let cluster = joiner.as_ref().map(Joiner::cluster);
+        let started = match claim_and_run(bound, directory, replica, cluster, &progress).await {
+            Ok((replica, feed, legacy)) => {
+                extras.kinds.values_mut().for_each(|kind| Arc::make_mut(kind).legacy = legacy);
+                replica.group.versions.reads_like_d5204a4.store(legacy == Legacy::D5204a4, Relaxed);
                 hairpin.enable(replica.group.address, replica.ports.address);
                 or_stop(&replica, complete(&replica, app_type, feed, plan, extras, &progress)).await
             }
@@ -145,12 +149,16 @@ impl Startup {
 /// Claims the application's database for this node, and starts the replica. After an error, the directory is unlocked and the address is free.
 async fn claim_and_run(
     bound: BoundNode,
-    mut directory: Directory,
+    directory: Directory,
     replica: Unchecked,
-) -> Result<(StartedReplica, Feed), StartError> {
-    let claim = move || replica.claim_for(&mut directory, false).map(|claimed| (claimed, directory));
-    match bound.environment.blocking(claim).await {
-        Ok(((replica, feed), directory)) => Ok((bound.run(directory, replica).await?, feed)),
+    cluster: Option<Arc<Router>>,
+    progress: &Progress,
+) -> Result<(StartedReplica, Feed, Legacy), StartError> {
+    match claim(&bound.environment, directory, replica, cluster, progress).await {
+        Ok(Claimed { service, feed, legacy, directory }) => {
+            progress.report("restoring its state from the snapshot and the log");
+            Ok((bound.run(directory, service).await?, feed, legacy))
+        }
         Err(error) => {
             bound.endpoint.close().await;
             Err(error)
@@ -415,8 +423,7 @@ async fn until<F: Future<Output = bool>>(
     while !attempt().await {
         let Status { stopped, stalled, .. } = node.group.handle.status();
         if stopped || stalled.is_some() {
-            let failure = stop(node).await;
-            return Err(stalled.unwrap_or(failure));
+            return Err(stop(node).await);
         }
         retry.pause().await;
     }
@@ -434,9 +441,9 @@ async fn or_stop<T>(
     started
 }
 
-/// Stops everything, and returns why the node has failed.
+/// Stops everything, and returns why the node has failed or stalled.
 async fn stop(node: &StartedReplica) -> String {
     node.group.handle.stop().await;
     node.lifecycle.stopped().await;
-    node.group.failure().unwrap_or_default()
+    node.group.failure().or_else(|| node.group.handle.status().stalled).unwrap_or_default()
 }

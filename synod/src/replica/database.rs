@@ -1,9 +1,11 @@
 //! Opens the database of a state, and lets a replica use it only if it belongs to that replica. All functions block.
 
+use std::fs::File;
+use std::io::{BufReader, Seek as _};
 use std::path::Path;
 
 use synod_service::StoreError;
-use synod_service::internal::Feed;
+use synod_service::internal::{Feed, Legacy};
 use synod_transport::ids::LogIndex;
 use synod_transport::service::Service as _;
 
@@ -44,6 +46,17 @@ impl Unchecked {
         Ok(Self { service, feed, app })
     }
 
+    /// Says which release has applied the commands of earlier clients.
+    pub(crate) fn with_legacy(mut self, legacy: Legacy) -> Result<Self, StartError> {
+        (self.app.set_legacy)(&mut self.service, legacy)?;
+        Ok(self)
+    }
+
+    /// Like [`origin`](Self::origin), but only for a database that names no owner.
+    pub(crate) fn unowned_origin(&self) -> Result<Option<Origin>, StartError> {
+        self.content().filter(|it| it.owner.is_none()).map_or(Ok(None), |content| content.origin())
+    }
+
     /// For a new node: where the data in the database comes from, if it has any.
     pub(crate) fn origin(&self) -> Result<Option<Origin>, StartError> {
         self.content().map_or(Ok(None), |content| content.origin())
@@ -66,16 +79,41 @@ impl Unchecked {
         directory: &mut Directory,
         is_recovery: bool,
     ) -> Result<(AnyService, Feed), StartError> {
-        let Some(content) = self.content() else { return Ok((self.service, self.feed)) };
+        let this = self.with_legacy(directory.legacy()?)?;
+        let Some(content) = this.content() else { return Ok((this.service, this.feed)) };
         let (owner, expected) = directory.owner()?;
         // Require an owner at the next start only if that is safe: a database needn't sync, so it may lose a new owner but keep older commands.
         let stays_marked =
             content.applied == LogIndex::ZERO || (content.owner.is_some() && !expected.is_joining);
-        let claimed = self.claim(if is_recovery { owner.recovering() } else { owner }, expected)?;
+        let claimed = this.claim(if is_recovery { owner.recovering() } else { owner }, expected)?;
         if stays_marked {
             directory.record.set_database_marked()?;
         }
         Ok(claimed)
+    }
+
+    /// Like [`claim_for`](Self::claim_for), for a joining node whose database may be foreign. Replaces its content by `state`, which comes from
+    /// the leader, and keeps the former content in a file.
+    pub(crate) fn replace_for(
+        self,
+        directory: &mut Directory,
+        scratch: &Slot,
+        mut state: File,
+    ) -> Result<(AnyService, Feed), StartError> {
+        let Self { mut service, feed, app } =
+            self.with_legacy(directory.legacy()?)?;
+        let kept =
+            scratch.keep(service.snapshot()?).map_err(StartError::files("keep a copy of the database"))?;
+        tracing::warn!(
+            "the database isn't known to be of this cluster, so the leader's state replaces its content; remove the copy in {} if you don't need it",
+            kept.display()
+        );
+        // A database needn't sync, so a crash may bring the former content back. From now on, that is refused for its lack of this owner.
+        directory.record.set_database_marked()?;
+        (app.claim)(&mut service, &directory.owner()?.0.encode(), true)?;
+        state.rewind().map_err(StartError::files("read the leader's state"))?;
+        service.restore(&mut BufReader::new(state))?;
+        Ok((service, feed))
     }
 
     /// Checks the database against the replica's stores, and records `owner` in it. If the snapshot is ahead of the returned service, the caller

@@ -8,7 +8,7 @@ use std::io::Read;
 use std::task::Poll;
 
 use bytes::Bytes;
-use synod_service::internal::{DetachedQuery, SettingsStep, Variants};
+use synod_service::internal::{DetachedQuery, Legacy, SettingsStep, Variants};
 use synod_service::{App, Diverged, Format, Frozen, Replica, StoreError};
 use synod_transport::ids::LogIndex;
 use synod_transport::log::Entry;
@@ -48,6 +48,10 @@ impl AnyService {
 
     pub(crate) fn downcast<V: 'static>(&self) -> Option<&V> {
         (*self.service).as_any().downcast_ref()
+    }
+
+    fn replica_mut<A: App>(&mut self) -> Result<&mut Replica<A>, StoreError> {
+        (*self.service).as_any_mut().downcast_mut().ok_or(StoreError::Misuse("the service has another type"))
     }
 }
 
@@ -192,6 +196,8 @@ pub(crate) struct AppType {
     pub(crate) replica: fn(&AnyService) -> Option<&dyn AnyReplica>,
     /// See [`Replica::claim`].
     pub(super) claim: fn(&mut AnyService, &[u8], bool) -> Result<(), StoreError>,
+    /// See [`Replica::set_legacy`].
+    pub(super) set_legacy: fn(&mut AnyService, Legacy) -> Result<(), StoreError>,
     /// See [`Replica::validate`].
     pub(crate) validate: fn(&Bytes) -> Result<(), String>,
     /// Whether a request may use the reserve of a full disk.
@@ -208,12 +214,8 @@ impl AppType {
         Self {
             id: TypeId::of::<A>(),
             replica: |service| Some(service.downcast::<Replica<A>>()?),
-            claim: |any, owner, awaits_restore| {
-                let replica = (*any.service).as_any_mut().downcast_mut::<Replica<A>>();
-                replica
-                    .ok_or(StoreError::Misuse("the service has another type"))?
-                    .claim(owner, awaits_restore)
-            },
+            claim: |any, owner, awaits_restore| any.replica_mut::<A>()?.claim(owner, awaits_restore),
+            set_legacy: |any, legacy| any.replica_mut::<A>().map(|it| it.set_legacy(legacy)),
             validate: Replica::<A>::validate,
             frees_space: Replica::<A>::frees_space,
             version: || AppVersion { version: A::VERSION, variants: Variants::of::<A::Command>() },

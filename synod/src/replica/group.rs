@@ -1,7 +1,7 @@
 //! One running instance of a protocol with its service, and its responses to requests.
 
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -237,6 +237,7 @@ impl DefaultReplica {
             contender: None,
             program: self.versions.own(),
             candidacy: self.candidacy(),
+            reads_like_d5204a4: self.versions.reads_like_d5204a4.load(Relaxed),
         }))
     }
 

@@ -22,10 +22,8 @@ use tokio::time::timeout;
 use super::changes::Changes;
 use crate::base::message::program::{MemberVersion, Program};
 use crate::net::rpc::{Request, Response, Router, Target};
-use crate::storage::record::{NodeRecord, SharedRecord};
+use crate::storage::record::{NodeRecord, SharedRecord, VERSIONS};
 
-/// The name of the record. Its value is CBOR.
-const RECORD: &str = "versions";
 /// The first log format with the time, and with fences in groups.
 const FORMAT_4: u8 = 4;
 
@@ -38,6 +36,8 @@ pub(crate) struct Versions {
     /// The router for asking members, and the timeout for their answers.
     router: OnceLock<(Arc<Router>, Duration)>,
     wake: Notify,
+    /// See [`Description::reads_like_d5204a4`](crate::net::rpc::Description::reads_like_d5204a4).
+    pub(crate) reads_like_d5204a4: AtomicBool,
 }
 
 #[derive(Default)]
@@ -258,14 +258,14 @@ impl Announcement {
 }
 
 fn load(record: &NodeRecord) -> Result<Announcements, StoreError> {
-    let stored = record.identity.get::<Vec<u8>>(RECORD)?.map(|bytes| minicbor_serde::from_slice(&bytes));
-    let unreadable = |error| StoreError::Fatal(format!("the record `{RECORD}` can't be read: {error}"));
+    let stored = record.identity.get::<Vec<u8>>(VERSIONS)?.map(|bytes| minicbor_serde::from_slice(&bytes));
+    let unreadable = |error| StoreError::Fatal(format!("the record `{VERSIONS}` can't be read: {error}"));
     stored.transpose().map(Option::unwrap_or_default).map_err(unreadable)
 }
 
 fn save(record: &mut NodeRecord, known: &Announcements) -> Result<(), StoreError> {
     let bytes = minicbor_serde::to_vec(known).map_err(|error| StoreError::Fatal(error.to_string()))?;
-    record.set(RECORD, Some(&bytes))
+    record.set(VERSIONS, Some(&bytes))
 }
 
 #[cfg(test)]

@@ -9,4 +9,4 @@ mod one_group;
 pub(crate) mod parallel;
 pub(crate) mod restore;
 pub(crate) mod server;
-mod transfer;
+pub(crate) mod transfer;

@@ -3,6 +3,8 @@
 //! | In `replica-state` | Belongs to |
 //! |---|---|
 //! | `default` | the replica of the default group |
+//! | `default.scratch` | a joining node, while it fetches the state that replaces the content of its database |
+//! | `default.replaced-1c291ca3` | the operator. This file has the content that was replaced |
 //! | `group-7-2` | member 2 of the group with the id 7 |
 //! | `group-7-2.scratch` | a recovery of that replica, which also applies entries that aren't committed |
 //! | `group-7-2.orphan-1` | the operator, because the replica's log is gone |
@@ -10,11 +12,15 @@
 //! Only a state creates its directory. The node removes nothing else from `replica-state`.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io::{self, ErrorKind};
+use std::fs::{self, File};
+use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use synod_transport::service::Frozen;
+use synod_transport::store::snapshot::crc32c;
+use synod_wal::private;
 
 use super::quarantine;
 use crate::base::environment::Environment;
@@ -78,6 +84,14 @@ impl Databases {
     /// A slot for a throwaway state. Its directory is removed when the slot is dropped.
     pub(crate) fn scratch(self: &Arc<Self>, key: Key) -> Slot {
         self.slot(&(name(key) + SCRATCH), None, true)
+    }
+
+    /// Creates an empty directory for the files with which the default group's database is replaced. It is removed when the slot is dropped.
+    pub(crate) fn default_scratch(self: &Arc<Self>) -> io::Result<Slot> {
+        let slot = self.slot(&format!("{DEFAULT}{SCRATCH}"), None, true);
+        quarantine::create(&self.root)?;
+        erase(&slot.path)?;
+        quarantine::create(&slot.path).map(|()| slot)
     }
 
     fn slot(self: &Arc<Self>, name: &str, key: Option<Key>, is_scratch: bool) -> Slot {
@@ -185,6 +199,22 @@ impl Slot {
         Ok(())
     }
 
+    /// Creates a file in this slot's directory, for writing and reading.
+    pub(crate) fn create(&self, name: &str) -> io::Result<File> {
+        private::open_options().read(true).write(true).create_new(true).open(self.path.join(name))
+    }
+
+    /// Durably stores a state next to this scratch directory. The file is named after its checksum, so a repeated attempt takes no more space.
+    pub(crate) fn keep(&self, state: Frozen) -> io::Result<PathBuf> {
+        let mut out = BufWriter::new(Checksummed(self.create("replaced")?, 0));
+        state(&mut out)?;
+        let Checksummed(file, checksum) = out.into_inner()?;
+        file.sync_all()?;
+        let kept = self.path.with_extension(format!("replaced-{checksum:08x}"));
+        fs::rename(self.path.join("replaced"), &kept)?;
+        os::sync(&self.databases.root).map(|()| kept)
+    }
+
     /// Gives up the slot without removing anything, for a state in memory.
     pub(crate) fn release(mut self) {
         self.is_scratch = false;
@@ -196,6 +226,21 @@ impl Drop for Slot {
         if self.is_scratch {
             erase_or_warn(&self.path);
         }
+    }
+}
+
+/// A file, and the CRC-32C of what was written to it.
+struct Checksummed(File, u32);
+
+impl Write for Checksummed {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write_all(bytes)?;
+        self.1 = crc32c(self.1, bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
     }
 }
 

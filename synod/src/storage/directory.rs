@@ -17,6 +17,7 @@ use std::net::SocketAddr;
 use synod_membership::configuration::{Configuration, ConfigurationError, Member, StoreId};
 use synod_node::Service;
 use synod_node::saving::save;
+use synod_service::internal::Legacy;
 use synod_transport::ids::{ClusterId, LogIndex, NodeId, Position};
 use synod_transport::log::EntryKind;
 use synod_transport::machine::Message as _;
@@ -88,6 +89,7 @@ impl Directory {
         let mut directory = Self::load(location.clone().into_storage(), environment)?;
         directory.record.joining()?;
         directory.record.initial_cluster()?;
+        directory.record.legacy()?;
         Lineage::load(&directory.record.identity)?;
         if directory.record.node_identity.is_some() {
             directory.verify(location)?;
@@ -220,6 +222,27 @@ impl Directory {
             is_joining: self.record.joining()?.is_some_and(|it| !it.has_data),
         };
         Ok((Owner::of_node(&self.record).ok_or(StartError::New)?, expected))
+    }
+
+    /// Which release has applied the commands of earlier clients. The first call stores the answer, because this release writes the records
+    /// that it depends on, too.
+    ///
+    /// Both releases leave the same files on the only member of a cluster, so the later one is assumed there.
+    pub(crate) fn legacy(&mut self) -> Result<Legacy, StartError> {
+        if let Some(legacy) = self.record.legacy()? {
+            return Ok(legacy);
+        }
+        let has_peers = self.configurations()?.iter().any(|(_, members)| members.iter().count() > 1);
+        let has_run = self.last()? > Position::ZERO;
+        let is_earlier = has_peers && has_run && !self.record.has_run_after_d5204a4()?;
+        let legacy = if is_earlier { Legacy::D5204a4 } else { Legacy::Later };
+        self.record.set_legacy(legacy)?;
+        Ok(legacy)
+    }
+
+    /// Whether nothing here says which release that was, so that a joining node must ask.
+    pub(crate) fn is_undecided(&mut self) -> Result<bool, StartError> {
+        Ok(self.record.legacy()?.is_none() && self.last()? == Position::ZERO)
     }
 
     /// Checks that the node has lost nothing. Returns its latest snapshot.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | is empty, and of no other group | takes it |
 //! | is of the default group of the cluster that this node is joining | takes it, because it has only committed commands |
+//! | names nobody, and this node is joining | replaces its content by the leader's state |
 //! | is of the cluster that this one was recovered or restored from, and behind the snapshot | restores it from the snapshot |
 //! | names another cluster, group or replica, or has entries from a recovery | refuses it |
 //! | names nobody, although no earlier release has run this replica since it had an owner | refuses it |
@@ -61,9 +62,11 @@ pub(crate) struct Expected {
     pub(crate) is_joining: bool,
 }
 
-/// The cluster that the data in a new node's database comes from. The node can join only that cluster.
+/// The cluster that the data in a new node's database comes from. The node can't bootstrap a cluster, or join an unrelated one.
 pub(crate) struct Origin {
-    cluster: ClusterId,
+    /// `None` if the database names no owner, because an earlier release has written it.
+    cluster: Option<ClusterId>,
+    applied: LogIndex,
     refusal: String,
 }
 
@@ -202,13 +205,13 @@ impl Content<'_> {
         let owner = self.decode()?;
         let name = owner.map_or_else(|| "another node".to_owned(), |owner| owner.to_string());
         let cause = format!("has the data of {name} up to entry {}, but this node is new", self.applied);
-        let cluster = owner.and_then(|it| it.origin()).ok_or_else(|| self.refuse(&cause))?;
+        let cluster = owner.map(|it| it.origin().ok_or_else(|| self.refuse(&cause))).transpose()?;
         let refusal = format!(
             "the database {cause} and doesn't join that cluster. If that cluster is lost, the database may be the only copy of its data, \
              so keep it. To start without it, {}",
             replacement(self.directory)
         );
-        Ok(Some(Origin { cluster, refusal }))
+        Ok(Some(Origin { cluster, applied: self.applied, refusal }))
     }
 
     fn decode(&self) -> Result<Option<Owner>, StartError> {
@@ -230,9 +233,19 @@ impl Content<'_> {
 }
 
 impl Origin {
-    /// Fails unless the data comes from `cluster`, which is the one that the node is about to join, or `None` for a new one.
+    /// Fails unless the data may come from `cluster`, which is the one that the node is about to join, or `None` for a new one.
     pub(crate) fn require(&self, cluster: Option<ClusterId>) -> Result<(), StartError> {
-        if cluster == Some(self.cluster) { Ok(()) } else { Err(StartError::Database(self.refusal.clone())) }
+        let may_be_own = cluster.is_some_and(|cluster| self.cluster.is_none_or(|own| own == cluster));
+        if may_be_own { Ok(()) } else { Err(self.refuse()) }
+    }
+
+    /// Fails if the data can't come from a cluster whose last command is `last`.
+    pub(crate) fn require_within(&self, last: LogIndex) -> Result<(), StartError> {
+        if self.applied <= last { Ok(()) } else { Err(self.refuse()) }
+    }
+
+    fn refuse(&self) -> StartError {
+        StartError::Database(self.refusal.clone())
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 use synod_membership::configuration::StoreId;
+use synod_service::internal::Legacy;
 use synod_transport::ids::{ClusterId, LogIndex, NodeId};
 use synod_transport::store::{StateStore, StoreError};
 
@@ -23,6 +24,9 @@ const NAMES: &str = "names";
 const ADDRESS: &str = "address";
 const RIVALS: &str = "rivals";
 const DATABASE: &str = "database";
+const LEGACY: &str = "legacy";
+/// The record with the members' versions. Its value is CBOR.
+pub(crate) const VERSIONS: &str = "versions";
 
 /// The host names of the members, by data directory. `None` for a member that is known to have no name.
 pub(crate) type HostNames = BTreeMap<u64, Option<String>>;
@@ -176,6 +180,20 @@ impl NodeRecord {
 
     pub(crate) fn set_database_marked(&mut self) -> Result<(), StoreError> {
         self.set(DATABASE, Some(&self.identity.incarnation.get()))
+    }
+
+    /// Which release has applied the commands of earlier clients. `None` until this release has run an application here.
+    pub(crate) fn legacy(&self) -> Result<Option<Legacy>, StoreError> {
+        self.identity.get(LEGACY)
+    }
+
+    pub(crate) fn set_legacy(&mut self, legacy: Legacy) -> Result<(), StoreError> {
+        self.set(LEGACY, Some(&legacy))
+    }
+
+    /// Whether there is a record that d5204a4 doesn't write. Release 2078c7b4 writes one as soon as it meets a member, or marks a database.
+    pub(super) fn has_run_after_d5204a4(&self) -> Result<bool, StoreError> {
+        Ok(self.identity.state.get(VERSIONS)?.is_some() || self.identity.state.get(DATABASE)?.is_some())
     }
 
     /// Saves the incarnation that [`load`](Self::load) has begun.

@@ -1,6 +1,7 @@
 //! An application's data through real nodes: snapshots, restarts, changed types, migration, and the way back from a panic.
 #![cfg(feature = "raft")]
 
+mod earlier;
 mod shapes;
 
 use std::collections::HashMap;

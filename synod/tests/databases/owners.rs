@@ -99,6 +99,84 @@ async fn a_repaired_or_replaced_node_continues_with_the_database_outside_its_dat
     }
 }
 
+/// The files in which node `at` has kept the former content of its database.
+fn kept_copies(site: &Site, at: usize) -> Vec<Vec<u8>> {
+    let files = fs::read_dir(site.path(at).join("replica-state")).unwrap().map(|it| it.unwrap().path());
+    files.filter(|it| it.is_file()).map(|it| fs::read(it).unwrap()).collect()
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_replaced_node_rebuilds_a_database_of_an_earlier_release_and_never_serves_its_content() {
+    for protocol in PROTOCOLS {
+        let site = outside(protocol);
+        let nodes = [site.filled().await, site.start(1).await.unwrap()];
+        let (mut node, mut entries) = (site.start(2).await.unwrap(), vec![1, 2]);
+        for (lost, entry) in [(site.path(2), 3), (site.path(2).join("log"), 4)] {
+            let id = node.identity().id.get();
+            until(async || nodes[0].admin().can_stop(&[id]).await.is_ok()).await;
+            node.stop().await;
+            // Nothing tells this content from that of the node's own database.
+            let mut foreign = without_owner(Content::of(&site.default_database(2)));
+            foreign.entries = vec![90 + entry];
+            foreign.write(&site.default_database(2));
+            fs::remove_dir_all(lost).unwrap();
+            append(&nodes[0], entry).await;
+            entries.push(entry);
+
+            for _ in 0..2 {
+                node = site.start(2).await.unwrap();
+                let read = node.read(Consistency::Stale, |it| it.content.entries.clone()).await;
+                assert_eq!(read.as_ref(), Ok(&entries));
+                assert_entries(&node, &entries).await;
+                node.stop().await;
+            }
+            let content = format!("[{}]", 90 + entry);
+            assert!(kept_copies(&site, 2).iter().any(|it| it.ends_with(content.as_bytes())));
+            // A database needn't sync, so a power failure may bring the old content back.
+            let rebuilt = Content::of(&site.default_database(2));
+            foreign.write(&site.default_database(2));
+            assert!(site.refusal(2).await.contains("names no owner"));
+            rebuilt.write(&site.default_database(2));
+            node = site.start(2).await.unwrap();
+        }
+        for node in nodes.iter().chain([&node]) {
+            node.stop().await;
+        }
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn nodes_join_a_restored_cluster_with_databases_of_an_earlier_release() {
+    for protocol in PROTOCOLS {
+        let site = outside(protocol);
+        let node = site.filled().await;
+        node.admin().backup(site.path("backup")).await.unwrap();
+        append(&node, 99).await;
+        node.stop().await;
+        let before = Content::of(&site.default_database(0));
+        before.write(&site.default_database(3));
+        let unowned = without_owner(before);
+        (1..3).for_each(|at| unowned.write(&site.default_database(at)));
+        fs::remove_dir_all(site.path(0)).unwrap();
+        site.builder(0).restore(site.path("backup")).await.unwrap();
+
+        let mut nodes = Vec::new();
+        for at in 0..3 {
+            let node = site.start(at).await.unwrap();
+            assert_eq!(node.read(Consistency::Stale, |it| it.content.entries.clone()).await, Ok(vec![1, 2]));
+            assert_entries(&node, &[1, 2]).await;
+            nodes.push(node);
+        }
+        assert!(site.refusal(3).await.contains("doesn't join that cluster"), "it names another cluster");
+        for (at, node) in nodes.iter().enumerate() {
+            assert!(at == 0 || kept_copies(&site, at).iter().any(|it| it.ends_with(b"[1,2,99]")));
+            node.stop().await;
+        }
+    }
+}
+
 #[synod_slow::slow]
 #[tokio::test]
 async fn a_database_of_another_cluster_node_or_group_is_refused() {

@@ -17,17 +17,17 @@ const MAX_ATTEMPTS: u32 = 3;
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A frozen state on the leader. Dropping this releases it, if the leader is reachable. Otherwise it expires.
-pub(super) struct Transfer {
+pub(crate) struct Transfer {
     cluster: Arc<dyn Rpc>,
     id: u64,
-    origin: Origin,
+    pub(crate) origin: Origin,
     /// The groups that have replicas in this state's catalog.
     pub(super) groups: Vec<u64>,
     is_complete: bool,
 }
 
 impl Transfer {
-    pub(super) async fn begin(
+    pub(crate) async fn begin(
         cluster: Arc<dyn Rpc>,
         measure: bool,
         timeout: Duration,
@@ -82,7 +82,7 @@ impl Transfer {
         }
     }
 
-    async fn next(&mut self) -> Result<Chunk, AdminError> {
+    pub(crate) async fn next(&mut self) -> Result<Chunk, AdminError> {
         let chunk: Chunk =
             match self.cluster.request(Request::Backup(BackupRequest::Read { id: self.id })).await {
                 Response::Done(reply) => postcard::from_bytes(&reply).map_err(unexpected)?,

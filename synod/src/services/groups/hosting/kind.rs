@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-use synod_service::internal::Feed;
+use synod_service::internal::{Feed, Legacy};
 use synod_service::{App, Replica, StoreError};
 use synod_transport::ids::{ClusterId, LogIndex};
 use synod_transport::log::Entry;
@@ -33,6 +33,7 @@ pub(crate) struct Kind {
     /// The entries whose commands aren't executed: a group's id, and an index.
     pub(crate) skipped: Vec<(u64, u64)>,
     pub(crate) app: AppType,
+    pub(crate) legacy: Legacy,
 }
 
 impl Kind {
@@ -44,7 +45,7 @@ impl Kind {
             feed.trim(WATCH_BYTES);
             Ok((AnyService::new(skipped.into_iter().fold(replica, Replica::skip)), feed))
         };
-        Self { new: Arc::new(new), skipped: Vec::new(), app: AppType::of::<A>() }
+        Self { new: Arc::new(new), skipped: Vec::new(), app: AppType::of::<A>(), legacy: Legacy::default() }
     }
 
     /// Opens the state of a replica, and the feed for its watches. The state is new, unless it is kept in a database.
@@ -54,13 +55,14 @@ impl Kind {
         (cluster, key): (ClusterId, Key),
         expected: Expected,
     ) -> Result<(AnyService, Feed), StartError> {
-        let replica = self.create(key, databases.of_group(key))?;
+        let replica = self.create(key, databases.of_group(key))?.with_legacy(self.legacy)?;
         contain(|| begin(replica.claim(Owner::of_group(cluster, key), expected)?))
     }
 
     /// Creates a temporary state, for entries that may never be committed. Its database is removed when the state is dropped.
     pub(super) fn scratch(&self, databases: &Arc<Databases>, key: Key) -> Result<AnyService, StartError> {
-        let replica = self.create(key, databases.scratch(key))?;
+        let replica =
+            self.create(key, databases.scratch(key))?.with_legacy(self.legacy)?;
         contain(|| begin(replica.into_empty()?)).map(|(service, _)| service)
     }
 
