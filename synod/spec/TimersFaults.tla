@@ -7,4 +7,6 @@ CreditsWallClock(state, stamp, index) == Max(0, 2 * (state.wall - stamp.wall))
 TakesLeadersWall(state, stamp) == stamp.wall
 StaysDue(state) == state.due
 KeepsLostStamp(node) == known[node]
+StampsOwnClock(clock, logged, since) == clock
+IsNeverUnsure == FALSE
 ===============================================================================
