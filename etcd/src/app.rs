@@ -87,6 +87,10 @@ impl synod::State for Etcd {
         Ok(Box::new(move |out| state.write_to(out)))
     }
 
+    fn is_canonical(&self) -> bool {
+        true
+    }
+
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
         self.0 = State::read_from(snapshot)?.into();
         Ok(())

@@ -101,6 +101,10 @@ impl State for Counts {
     }
 
     /// The replica then executes the undone commands again.
+    fn is_canonical(&self) -> bool {
+        true
+    }
+
     fn rollback(&mut self) -> Result<bool, StoreError> {
         self.open.take().map_or(Ok(()), WriteTransaction::abort).map_err(failed)?;
         Ok(true)

@@ -10,3 +10,5 @@ pub(crate) mod permissions;
 pub(crate) mod redundancy;
 pub(crate) mod registers;
 pub(crate) mod shared_log;
+pub(crate) mod supervision;
+mod time_reset;

@@ -11,6 +11,7 @@ mod log;
 mod memory;
 pub(crate) mod meter;
 mod monitor;
+pub(crate) mod outvoted;
 pub(crate) mod owner;
 mod quarantine;
 pub(crate) mod record;

@@ -61,7 +61,7 @@ pub trait Service {
     }
 
     /// Why [`apply`](Self::apply) would stall even without a command. Drivers ask after they have looked for a snapshot to restore, so that an
-    /// idle node doesn't seem healthy. Implement it only to forward it to a service that you wrap.
+    /// idle node doesn't seem healthy, and before they let it answer reads. Implement it only to forward it to a service that you wrap.
     fn cannot_apply(&self) -> Option<String> {
         None
     }
@@ -69,6 +69,11 @@ pub trait Service {
     /// Whether the leader has to put its time into the log, and when. Implement it only to forward it to a service that you wrap.
     fn timing(&self) -> Option<Timing> {
         None
+    }
+
+    /// The time since 1970 that commands see, and a test for the commands that set it back. Forward it together with [`timing`](Self::timing).
+    fn logged_wall(&self) -> (Duration, fn(&[u8]) -> bool) {
+        (Duration::ZERO, |_| false)
     }
 }
 

@@ -21,7 +21,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     for (original, replacement) in [
         // The client of a backup writes its file on other threads, whose timing no seed repeats.
         ("if self.is_simulated() {", "if true {"),
-        ("SIMULATED_START + it.elapsed()", "crate::timers::wrong_wall_clock(SIMULATED_START + it.elapsed())"),
+        ("let right = SIMULATED_START", "let right = crate::timers::wrong_wall_clock(SIMULATED_START"),
+        ("+ it.origin.elapsed();", "+ it.origin.elapsed());"),
     ] {
         if text.matches(original).count() != 1 {
             return Err(format!("`base/environment.rs` must contain `{original}` exactly once").into());

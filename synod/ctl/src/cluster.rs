@@ -164,6 +164,11 @@ pub(crate) async fn migrate(options: &Options) -> Result<()> {
     output::line("the cluster uses format version 3")
 }
 
+pub(crate) async fn reset_time(options: &Options) -> Result<()> {
+    let count = Progress::during("asking the leaders", options.admin()?.reset_time()).await?;
+    output::line(&format!("groups whose time was set back: {count}"))
+}
+
 pub(crate) async fn locks(options: &Options, format: Format) -> Result<()> {
     let (locks, progress) = (options.cluster()?.connect().locks(), Progress::new("listing the locks")?);
     let (mut held, mut after) = (Vec::new(), None);

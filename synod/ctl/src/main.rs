@@ -82,6 +82,8 @@ enum Command {
     Locks(Format),
     /// Switch a cluster of format version 2 to version 3. This can't be undone.
     Migrate,
+    /// Set the time that commands see back to the leaders' clocks, in all groups where a wrong clock has put it ahead.
+    ResetTime,
     /// Create secrets, CAs and certificates, or show a certificate.
     #[command(subcommand)]
     Cert(cert::Command),
@@ -147,6 +149,7 @@ fn run(Cli { command, options }: Cli) -> Result<()> {
         Command::Snapshot { members } => online(cluster::snapshot(&options, &members)),
         Command::Locks(format) => online(cluster::locks(&options, format)),
         Command::Migrate => online(cluster::migrate(&options)),
+        Command::ResetTime => online(cluster::reset_time(&options)),
         Command::Cert(command) => cert::run(&options, command),
         Command::Backup { file } => online(backup::take(&options, &file)),
         Command::Restore { file, directory, clock } => online(backup::restore(&file, &directory, clock)),

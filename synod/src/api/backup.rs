@@ -1,4 +1,4 @@
-//! Online backups, restoring them, and checking backups and data directories offline.
+//! Online backups, restoring them, importing and exporting states, and checking backups and data directories offline.
 //!
 //! ```no_run
 //! # async fn example(admin: synod::Admin) -> Result<(), synod::backup::BackupError> {
@@ -12,3 +12,4 @@ pub use crate::services::backup::error::BackupError;
 pub use crate::services::backup::file::BackupInfo;
 pub use crate::services::backup::inspect::{DirectoryInfo, Inspection, inspect};
 pub use crate::services::backup::restore::{restore, restore_with};
+pub use crate::services::backup::states::{create, read_state};

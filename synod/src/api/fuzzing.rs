@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 
+use crate::base::message::ReplicaRequest;
 use crate::base::message::backup::BackupRequest;
 use crate::base::message::catalog::{CatalogRequest, RestoreRequest};
 use crate::base::message::program::Program;
@@ -67,6 +68,8 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
         Request::Register(body.clone()),
         Request::Move { id: 1, store: 2, address: ADDRESS },
         Request::Backup(BackupRequest::Read { id: 7 }),
+        Request::ResetTime,
+        Request::Replica(ReplicaRequest::Checksum { index: 9 }),
         Request::CanStop { nodes: vec![2] },
         Request::Catalog(Box::new(CatalogRequest::Restore(write))),
     ];
@@ -83,6 +86,7 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
         Response::Description(Box::new(Description {
             is_full: true,
             is_stalled: true,
+            reads_like_d5204a4: true,
             contender: None,
             candidacy: Some(Default::default()),
             program: Some(Program::new(None, [].into_iter())),

@@ -25,17 +25,30 @@ pub(crate) struct Environment(Option<Arc<Simulated>>);
 
 #[derive(Debug)]
 struct Simulated {
-    rng: Mutex<Rng>,
+    rng: Arc<Mutex<Rng>>,
     origin: tokio::time::Instant,
+    /// How far this host's wall clock is ahead.
+    ahead: Mutex<Duration>,
 }
 
 impl Environment {
     /// Takes randomness from a seed and time from tokio, and starts no threads.
     pub(crate) fn simulated(seed: u64) -> Self {
-        Self(Some(Arc::new(Simulated {
-            rng: Mutex::new(Rng::new(seed)),
-            origin: tokio::time::Instant::now(),
-        })))
+        let (rng, origin) = (Arc::new(Mutex::new(Rng::new(seed))), tokio::time::Instant::now());
+        Self(Some(Arc::new(Simulated { rng, origin, ahead: Mutex::default() })))
+    }
+
+    /// The same environment, with a wall clock of its own.
+    pub(crate) fn for_other_host(&self) -> Self {
+        let other = |it: &Simulated| Simulated { rng: Arc::clone(&it.rng), ahead: Mutex::default(), ..*it };
+        Self(self.0.as_deref().map(other).map(Arc::new))
+    }
+
+    /// Has no effect on the system's clock.
+    pub(crate) fn set_clock_ahead(&self, ahead: Duration) {
+        if let Some(simulated) = &self.0 {
+            *simulated.ahead.lock().unwrap_or_else(PoisonError::into_inner) = ahead;
+        }
     }
 
     pub(crate) fn is_simulated(&self) -> bool {
@@ -56,10 +69,11 @@ impl Environment {
         Reading { raw: now, uptime: now }
     }
 
-    /// The clock for the time in the log. It returns the time since 1970.
-    pub(crate) fn wall_clock(&self) -> impl Fn() -> Duration + Send + Sync + use<> {
-        let origin = self.0.as_ref().map(|simulated| simulated.origin);
-        move || origin.map_or_else(|| Duration::from_micros(wall_time()), |it| SIMULATED_START + it.elapsed())
+    /// Reads the clock for the time in the log. Returns the time since 1970.
+    pub(crate) fn wall_clock(&self) -> Duration {
+        let Some(it) = &self.0 else { return Duration::from_micros(wall_time()) };
+        let right = SIMULATED_START + it.origin.elapsed();
+        right.saturating_add(*it.ahead.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Runs something that waits for a disk, without blocking the runtime.

@@ -107,9 +107,26 @@ pub(crate) enum Request {
     Details,
     /// If this is `node`, take a snapshot of each of its replicas, and purge their logs.
     Snapshot { node: u64 },
+    /// For this node's replica of a group, from another replica.
+    Replica(ReplicaRequest),
+    /// Set the time in a group's log back to the leader's clock, if it is ahead. Returns whether it was.
+    ResetTime,
     /// A request for the group with this id. It isn't serialized, because the frame carries the id, so it must stay the last variant.
     #[serde(skip)]
     InGroup(u64, Box<Request>),
+}
+
+/// What the replicas of a group ask each other outside the log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum ReplicaRequest {
+    /// Confirm that this replica isn't stalled.
+    Applies,
+    /// Return the checksum of the state after this entry, in CBOR.
+    Checksum { index: u64 },
+    /// Return the newest checksum that is ready.
+    NewestChecksum,
+    /// Propose a comparison.
+    Compare,
 }
 
 impl Request {
@@ -126,6 +143,7 @@ impl Request {
                 | Self::CanMigrate
                 | Self::Describe { .. }
                 | Self::Snapshot { .. }
+                | Self::Replica(_)
         )
     }
 }

@@ -9,6 +9,8 @@ pub(crate) const TERM: &str = "synod_term";
 pub(crate) const COMMIT_INDEX: &str = "synod_commit_index";
 pub(crate) const APPLIED_INDEX: &str = "synod_applied_index";
 pub(crate) const STALLED: &str = "synod_stalled";
+pub(crate) const DIVERGED: &str = "synod_diverged";
+pub(crate) const REBUILDS: &str = "synod_replica_rebuilds_total";
 pub(crate) const TIMERS_REFUSED: &str = "synod_timers_refused_total";
 pub(crate) const FOLLOWER_LAG: &str = "synod_follower_lag_entries";
 pub(crate) const COMMIT_DURATION: &str = "synod_commit_duration_seconds";
@@ -50,6 +52,7 @@ const GAUGES: &[(&str, &str)] = &[
     (COMMIT_INDEX, "The last log index that this node knows to be committed."),
     (APPLIED_INDEX, "The last log index that this node has applied."),
     (STALLED, "1 if a replica on this node can't apply its next command."),
+    (DIVERGED, "1 if the default group's state on this node differs from that of a leader."),
     (FOLLOWER_LAG, "On the leader: log entries that a peer lacks."),
     (SNAPSHOTS_FAILING, "Replicas on this node whose latest attempt to take a snapshot has failed."),
     (DISK_AVAILABLE, "Available space in the file system of the data directory."),
@@ -71,6 +74,7 @@ const GAUGES: &[(&str, &str)] = &[
 const COUNTERS: &[(&str, &str)] = &[
     (LEADER_CHANGES, "Terms in which this node has seen a leader."),
     (TIMERS_REFUSED, "Commands of timers that the replicas on this node have refused."),
+    (REBUILDS, "Replicas on this node whose wrong or damaged state was replaced by the leader's."),
     (SNAPSHOTS, "Snapshots that were taken or received."),
     (SNAPSHOT_BYTES, "Bytes of the snapshots that were taken or received."),
     (SCRUB_BYTES, "Bytes of logs and snapshots that the scrub has verified."),

@@ -83,7 +83,8 @@ impl ProtocolTag {
         Ok(self.apply(ClusterId(half()? << 64 | half()?)))
     }
 
-    fn apply(self, random: ClusterId) -> ClusterId {
+    /// Marks an id with this protocol.
+    pub(crate) fn apply(self, random: ClusterId) -> ClusterId {
         let tag = match self {
             // A random id may begin with another protocol's tag by chance. Zero its first byte then.
             Self::Raft if Self::of(random) != Self::Raft => vec![0],

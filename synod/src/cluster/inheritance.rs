@@ -24,6 +24,7 @@ use crate::services::admin::AdminError;
 use crate::services::backup::transfer::Transfer;
 use crate::storage::databases::{Databases, Slot};
 use crate::storage::directory::Directory;
+use crate::storage::outvoted::Outvoted;
 use crate::storage::owner::Origin;
 
 /// The default group's replica, once it may run in its data directory.
@@ -62,6 +63,8 @@ pub(super) async fn claim(
             Some((scratch, state)) => replica.replace_for(&mut directory, &scratch, state)?,
             None => replica.claim_for(&mut directory, false)?,
         };
+        let snapshot = directory.stores.snapshots()?.end()?.index;
+        Outvoted::load(&directory.record)?.condemn(0, snapshot, &feed);
         Ok(Claimed { service, feed, legacy: directory.legacy()?, directory })
     };
     environment.blocking(claim).await

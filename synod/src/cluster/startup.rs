@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use synod_node::{Consistency, ReadError, Status};
 use synod_service::Format;
-use synod_service::internal::{Extension, Feed, Legacy};
+use synod_service::internal::{Condition, Extension, Feed, Legacy};
 use synod_tcp::Tcp;
 
 use super::app::AnyApp;
@@ -38,7 +38,7 @@ use crate::services::backup::restore::take_address;
 use crate::services::backup::server::BackupServer;
 use crate::services::builtin::Builtins;
 use crate::services::dispatch::{
-    Services, compare_states, count_failures, count_sessions, guard_watches, purge_when_wanted,
+    Services, compare_states, count_failures, count_sessions, guard_watches, keep_settings,
 };
 use crate::services::groups::hosting::kind::Kinds;
 use crate::services::groups::hosting::{GroupServer, Hosting};
@@ -46,6 +46,7 @@ use crate::services::groups::mirror::Mirror;
 use crate::services::locks::server::LockServer;
 use crate::services::redundancy::Surveyor;
 use crate::services::shared_log::SharedLog;
+use crate::services::supervision::Supervisor;
 use crate::storage::directory::Directory;
 use crate::storage::record::Joining;
 
@@ -184,6 +185,7 @@ pub(crate) fn bare(
         hairpin.enable(node.group.address, node.ports.address);
         let started = async {
             restored(&node).await?;
+            node.lifecycle.spawn(Supervisor::new(&node).keep(Condition::default()));
             Ok(expose(&node, node.group.clone(), Vec::new(), Program::new(None, [].into_iter())).await)
         };
         or_stop(&node, started).await
@@ -201,7 +203,7 @@ async fn complete(
     let StartedReplica { group, lifecycle, environment, .. } = node;
     restored(node).await?;
     adopt_format(node).await?;
-    let log = Arc::new(SharedLog::new(Arc::clone(group), app_type));
+    let (log, condition) = (Arc::new(SharedLog::new(Arc::clone(group), app_type)), feed.condition().clone());
     group.is_joined.send_replace(plan.joining.is_none());
     let (kinds, catalog) = (extras.kinds, extras.catalog);
     let program = program(app_type, &kinds);
@@ -231,18 +233,18 @@ async fn complete(
         backups,
         groups,
         surveyor,
-        feed: feed.clone(),
+        feed,
         environment: environment.clone(),
     });
-    lifecycle.spawn(count_failures(Arc::clone(&services)));
     let started = RunningNode {
         #[cfg(feature = "http")]
         hosts_groups,
-        ..expose(node, services, plan.seeds.clone(), program).await
+        ..expose(node, services.clone(), plan.seeds.clone(), program).await
     };
     lifecycle.spawn(grantor);
-    look_after_app(node, log, feed);
-    settle(node, &*started.link.rpc, plan, (!hosts_groups).then_some(catalog), progress).await?;
+    look_after_app(node, services);
+    settle(node, (&*started.link.rpc, &condition), plan, (!hosts_groups).then_some(catalog), progress)
+        .await?;
     if let Some(registered) = registered {
         // Wait until the catalog lists this node, so that new groups can use it. After a timeout, their replicas move here later.
         drop(tokio::time::timeout(group.election_timeout * VOTE_TIMEOUTS, registered).await);
@@ -258,14 +260,16 @@ async fn complete(
 }
 
 /// Starts the tasks that watch the application of the default group.
-fn look_after_app(node: &StartedReplica, log: Arc<SharedLog>, feed: Feed) {
+fn look_after_app(node: &StartedReplica, services: Arc<Services>) {
     let StartedReplica { group, lifecycle, options, .. } = node;
-    lifecycle.spawn(compare_states(Arc::clone(&log), options.compare_every));
-    if log.app.is_sql {
-        lifecycle.spawn(purge_when_wanted(Arc::clone(group), feed.clone()));
+    lifecycle.spawn(compare_states(Arc::clone(&services.log), options.compare_every));
+    lifecycle.spawn(Supervisor::new(node).keep(services.feed.condition().clone()));
+    if services.log.app.is_sql {
+        lifecycle.spawn(keep_settings(Arc::clone(&services)));
     }
-    lifecycle.spawn(guard_watches(Arc::clone(group), feed));
-    lifecycle.spawn(count_sessions(log));
+    lifecycle.spawn(guard_watches(Arc::clone(group), services.feed.clone()));
+    lifecycle.spawn(count_sessions(Arc::clone(&services.log)));
+    lifecycle.spawn(count_failures(services));
 }
 
 /// Switches a new cluster to format version 3, if the options ask for that.
@@ -306,7 +310,7 @@ fn is_alone(node: &StartedReplica) -> bool {
 /// `unhosted` is the catalog of a node that has no kinds of groups.
 async fn settle(
     node: &StartedReplica,
-    cluster: &dyn Rpc,
+    (cluster, condition): (&dyn Rpc, &Condition),
     plan: Plan,
     unhosted: Option<Arc<Mirror>>,
     progress: &Progress,
@@ -326,11 +330,12 @@ async fn settle(
     if joining.is_some() || plan.is_founding {
         let caught_up = tokio::select! {
             biased;
-            caught_up = until(node, is_current) => caught_up,
+            caught_up = until(node, || is_current_after_rebuild(group, condition)) => caught_up,
             () = join_task(false, None).keep() => Err(stop(node).await),
             never = explain_catch_up(group, plan.is_founding, progress) => match never {},
         };
-        caught_up.map_err(StartError::Refused)?;
+        let is_stalled = group.status.borrow().stalled.is_some();
+        caught_up.map_err(if is_stalled { StartError::Failed } else { StartError::Refused })?;
     } else if members.iter().all(|(other, _)| members.votes(other) == (other == id)) && members.votes(id) {
         // The only voter needs nobody else, so it can be as ready as after its first start.
         // With Multi-Paxos, a read can succeed before the node leads.
@@ -362,6 +367,17 @@ async fn settle(
         }
     }
     Ok(())
+}
+
+/// Whether a new member has caught up. This waits while a wrong state is rebuilt, because only that stall ends without an operator.
+async fn is_current_after_rebuild(group: &DefaultReplica, condition: &Condition) -> bool {
+    let (is_current, mut retry, mut was_wrong) = (group.catch_up().await.is_ok(), Retry::forever(), false);
+    let has_stall = || group.status.borrow().stalled.is_some();
+    while (condition.is_wrong() || was_wrong && has_stall()) && !group.status.borrow().stopped {
+        was_wrong = condition.is_wrong();
+        retry.pause().await;
+    }
+    is_current
 }
 
 /// Says what a new member waits for, and warns if that takes long.

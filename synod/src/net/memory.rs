@@ -30,12 +30,12 @@ const BACKLOG: usize = 128;
 pub struct MemoryNetwork {
     shared: Arc<Shared>,
     host: u64,
+    environment: Environment,
     /// Cancelled when the process that has this value crashes.
     process: CancellationToken,
 }
 
 struct Shared {
-    environment: Environment,
     state: Mutex<State>,
     links: watch::Sender<Links>,
 }
@@ -73,7 +73,13 @@ impl MemoryNetwork {
     pub fn host(&self) -> Self {
         let mut state = self.state();
         state.hosts += 1;
-        Self { shared: Arc::clone(&self.shared), host: state.hosts, process: CancellationToken::new() }
+        let (shared, environment) = (Arc::clone(&self.shared), self.environment.for_other_host());
+        Self { shared, host: state.hosts, environment, process: CancellationToken::new() }
+    }
+
+    /// Sets how far this host's wall clock is ahead, on a [seeded](Self::seeded) network. That concerns the time that commands see.
+    pub fn set_clock_ahead(&self, ahead: Duration) {
+        self.environment.set_clock_ahead(ahead);
     }
 
     /// Sets what a host name resolves to on the whole network. No other name but `localhost` exists.
@@ -136,8 +142,8 @@ impl MemoryNetwork {
     }
 
     fn with(environment: Environment) -> Self {
-        let shared = Shared { environment, state: Mutex::default(), links: watch::Sender::default() };
-        Self { shared: Arc::new(shared), host: 0, process: CancellationToken::new() }
+        let shared = Shared { state: Mutex::default(), links: watch::Sender::default() };
+        Self { shared: Arc::new(shared), host: 0, environment, process: CancellationToken::new() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -220,7 +226,5 @@ impl fmt::Debug for MemoryNetwork {
 
 /// The environment for whoever uses this network.
 pub(crate) fn environment_of(network: &dyn Any) -> Environment {
-    network
-        .downcast_ref()
-        .map_or_else(Environment::default, |it: &MemoryNetwork| it.shared.environment.clone())
+    network.downcast_ref().map_or_else(Environment::default, |it: &MemoryNetwork| it.environment.clone())
 }

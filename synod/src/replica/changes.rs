@@ -17,6 +17,7 @@ use synod_transport::quorum::{NodeSet, Phase, QuorumSystem as _, Verdict};
 use synod_transport::replication::{Command, News};
 use tokio::sync::{OwnedMutexGuard, watch};
 
+use super::clock::Clock;
 use super::connected::{Operate, View, point_to};
 use super::names::Names;
 use super::priorities::Priorities;
@@ -59,6 +60,7 @@ pub(crate) struct Changes {
     pub(crate) peers: Peers,
     pub(crate) names: Names,
     pub(crate) priorities: Priorities,
+    pub(crate) clock: Arc<Clock>,
     /// Unset for a bare `Service`, which has no other groups.
     pub(crate) guard: OnceLock<Weak<dyn Guard>>,
 }

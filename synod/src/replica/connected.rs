@@ -12,6 +12,7 @@ use synod_node::{CommandError, Control};
 use synod_tcp::Peers;
 use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::machine::{Effects, Event, Fatal, Input, Machine};
+use synod_transport::quorum::{NodeSet, Situation};
 use synod_transport::replication::{Command, News, ReplicatedLog};
 use synod_transport::store::HardState;
 use synod_transport::time::Instant;
@@ -46,19 +47,31 @@ pub(crate) fn point_to(peers: &Peers, id: NodeId, address: SocketAddr) {
     }
 }
 
-/// The voter that takes over from a stalled leader. That voter may be stalled too, so leadership rotates in the order of the ids.
-pub(crate) fn successor(protocol: &impl ReplicatedLog<History>) -> Option<NodeId> {
-    caught_up(protocol).into_iter().min_by_key(|id| (*id < protocol.id(), *id))
+/// The voter that takes over from a stalled leader. Until it is known which voters are stalled too, leadership rotates in the order of the ids.
+pub(crate) fn successor(protocol: &impl ReplicatedLog<History>, stored: &Stored) -> Option<NodeId> {
+    let candidates = match stored.successors() {
+        // These have just answered, which the leader of a sleeping group doesn't know.
+        Some(answered) => {
+            voters_in(protocol, |now| now.caught_up).filter(|id| answered.contains(id)).collect()
+        }
+        None => caught_up(protocol),
+    };
+    candidates.into_iter().min_by_key(|id| (*id < protocol.id(), *id))
 }
 
 /// The voters that could take over from this leader.
 fn caught_up(protocol: &impl ReplicatedLog<History>) -> Vec<NodeId> {
-    let Some(now) = protocol.situation() else { return Vec::new() };
-    let (_, members) = protocol.history().latest();
-    let fit = now.live.slots().filter(|slot| now.caught_up.contains(*slot));
-    let others =
-        fit.filter_map(|slot| members.ids().id(slot)).filter(|id| *id != now.leader && members.votes(*id));
-    others.collect()
+    voters_in(protocol, |now| now.live.and(now.caught_up)).collect()
+}
+
+/// The other voters in a set that a leader chooses.
+fn voters_in(
+    protocol: &impl ReplicatedLog<History>,
+    choose: fn(&Situation) -> NodeSet,
+) -> impl Iterator<Item = NodeId> {
+    let ((_, members), own) = (protocol.history().latest(), protocol.id());
+    let slots = protocol.situation().map_or(NodeSet::EMPTY, |now| choose(&now)).slots();
+    slots.filter_map(|slot| members.ids().id(slot)).filter(move |id| *id != own && members.votes(*id))
 }
 
 /// A protocol, connected to the network's address book.
@@ -185,7 +198,7 @@ impl<L: ReplicatedLog<History>> Machine for Connected<L> {
     }
 
     fn resignation(&self) -> Option<Command<Request>> {
-        successor(&self.protocol).map(|id| Command::Transfer(Some(id)))
+        successor(&self.protocol, &self.stored).map(|id| Command::Transfer(Some(id)))
     }
 
     fn step(

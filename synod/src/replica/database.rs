@@ -100,8 +100,7 @@ impl Unchecked {
         scratch: &Slot,
         mut state: File,
     ) -> Result<(AnyService, Feed), StartError> {
-        let Self { mut service, feed, app } =
-            self.with_legacy(directory.legacy()?)?;
+        let Self { mut service, feed, app } = self.with_legacy(directory.legacy()?)?;
         let kept =
             scratch.keep(service.snapshot()?).map_err(StartError::files("keep a copy of the database"))?;
         tracing::warn!(

@@ -3,6 +3,7 @@
 //! Generic code is compiled again in every program that uses it. So only the facade knows the application's type. The driver runs an
 //! [`AnyService`], which costs one virtual call for each batch of commands, and the rest of the node sees an [`AnyReplica`].
 
+use core::time::Duration;
 use std::any::{Any, TypeId};
 use std::io::Read;
 use std::task::Poll;
@@ -90,6 +91,10 @@ impl Service for AnyService {
 
     fn timing(&self) -> Option<Timing> {
         self.service.timing()
+    }
+
+    fn logged_wall(&self) -> (Duration, fn(&[u8]) -> bool) {
+        self.service.logged_wall()
     }
 }
 

@@ -19,7 +19,6 @@ use super::requests::Serve;
 use super::space::Space;
 use super::upkeep::shrinking::Shrinker;
 use super::versions::Versions;
-use crate::base::environment::wall_time;
 use crate::base::error::OperationError;
 use crate::base::message::SnapshotReport;
 use crate::base::message::program::{Candidacy, NodeDetails};
@@ -230,7 +229,7 @@ impl DefaultReplica {
             id: Some(self.identity.id.get()),
             connected,
             names,
-            time: wall_time(),
+            time: self.changes.clock.own_micros(),
             stage,
             is_full: self.space.is_full(self.store.0),
             is_stalled: self.stall().is_some(),
@@ -309,6 +308,7 @@ impl Rpc for DefaultReplica {
             Request::Snapshot { node } => {
                 Box::pin(self.snapshot(node)).await.map_or_else(|it| it, Response::cbor)
             }
+            Request::Replica(request) => Box::pin(self.answer_sibling(request, None)).await,
             Request::Describe { store, name, .. } => self.describe(store, name),
             Request::Beacon(beacon) => {
                 self.beacon.send_replace(Some(beacon));

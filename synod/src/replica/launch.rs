@@ -12,13 +12,16 @@ use synod_membership::configuration::{History, Member, StoreId};
 use synod_node::Service as _;
 use synod_tcp::{Network, TcpError, TcpOptions, TcpTransport};
 use synod_transport::host::Host;
-use synod_transport::ids::{ClusterId, Incarnation};
+use synod_transport::ids::{ClusterId, Incarnation, NodeId};
+
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
+use synod_transport::store::LogSummary;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::autopilot::Autopilot;
 use super::changes::Changes;
+use super::clock::Clock;
 use super::connected::Connected;
 use super::erased::AnyService;
 use super::group::DefaultReplica;
@@ -48,7 +51,7 @@ use crate::storage::copies::Lineage;
 use crate::storage::directory::{Directory, Parts};
 use crate::storage::meter::LogMeter;
 use crate::storage::owner::Origin;
-use crate::storage::record::{HostNames, NodeIdentity, SharedRecord};
+use crate::storage::record::{HostNames, NodeIdentity, NodeRecord, SharedRecord};
 use crate::storage::{Monitor, Threads};
 
 /// How long a node waits for its own name to appear. An orchestrator may publish it only once the process runs.
@@ -225,11 +228,8 @@ impl BoundNode {
         let Setup { identity, parts, names, initial_cluster, tcp, network, service, trace } = setup;
         let Parts { mut log, mut snapshots, summary, record, monitor, is_unused } = parts;
         let (options, store, incarnation) = (&self.options, record.store(), record.identity.incarnation);
-        let seed = store.0 ^ incarnation.get();
-        let config = Config { id: identity.id, auto_campaign: true, seed, ..options.consensus.clone() };
-        let history = History::joining(identity.id, Member::learner(store, self.address));
-        let mut protocol = L::restore(config, history, &summary)?;
-        protocol.trust_seed();
+        let id = identity.id;
+        let protocol = self.protocol::<L>(id, &record, &summary)?;
         let (labels, directory) =
             (metrics::labels(identity), record.sentinel.as_deref().and_then(Path::parent));
         log.holds_time = self.environment.is_simulated();
@@ -247,7 +247,8 @@ impl BoundNode {
             host.record_to(Box::new(trace));
         }
         let (handle, driver) = synod_node::start(host, network, service, options.driver);
-        let driver = driver.with_snapshots(snapshots).with_wall_clock(self.environment.wall_clock());
+        let clock = Clock::new(self.environment.clone());
+        let driver = driver.with_snapshots(snapshots).with_checked_clock(clock.reader());
         let driver = if self.environment.is_simulated() { driver.without_threads() } else { driver };
 
         let (control, names) = (Arc::new(driver.control()), Names::new(store, self.name.clone(), names));
@@ -255,7 +256,7 @@ impl BoundNode {
         let (reason, policy) = (Arc::clone(&stored.reason), Policy::new(&options.driver, &options.consensus));
         let replica = Maintained { handle: handle.clone(), stored };
         let group = DefaultReplica {
-            changes: Changes { id: identity.id, control, view, status, peers, names, priorities, guard },
+            changes: Changes { id, control, view, status, peers, names, priorities, clock, guard },
             status: handle.watch(),
             handle,
             identity,
@@ -283,6 +284,26 @@ impl BoundNode {
         let driver = Box::pin(async move { drop(driver.run().await) });
         let record = SharedRecord::new(record, self.environment.clone());
         Ok(Assembled { group, driver, threads, record, is_unused, tcp, monitor })
+    }
+
+    /// Restores the protocol, with a seed that no other start of any node has.
+    fn protocol<L: ReplicatedLog<History>>(
+        &self,
+        id: NodeId,
+        record: &NodeRecord,
+        summary: &LogSummary,
+    ) -> Result<L, RestoreError> {
+        let (store, incarnation) = (record.store(), record.identity.incarnation);
+        let config = Config {
+            id,
+            auto_campaign: true,
+            seed: store.0 ^ incarnation.get(),
+            ..self.options.consensus.clone()
+        };
+        let mut protocol =
+            L::restore(config, History::joining(id, Member::learner(store, self.address)), summary)?;
+        protocol.trust_seed();
+        Ok(protocol)
     }
 
     fn priorities(&self, identity: NodeIdentity) -> Priorities {

@@ -15,8 +15,8 @@ use tokio::time::sleep;
 
 use super::group::DefaultReplica;
 use crate::base::metrics::{
-    APPLIED_INDEX, COMMIT_INDEX, FOLLOWER_LAG, HAS_LEADER, IS_LEADER, LEADER_CHANGES, SNAPSHOT_BYTES,
-    SNAPSHOTS, SNAPSHOTS_FAILING, STALLED, TERM, describe,
+    APPLIED_INDEX, COMMIT_INDEX, DIVERGED, FOLLOWER_LAG, HAS_LEADER, IS_LEADER, LEADER_CHANGES, REBUILDS,
+    SNAPSHOT_BYTES, SNAPSHOTS, SNAPSHOTS_FAILING, STALLED, TERM, describe,
 };
 use crate::storage::record::NodeIdentity;
 
@@ -81,7 +81,7 @@ impl Gauges {
             gauge!(name, self.labels.clone()).set(value);
         }
         // Without a first sample of zero, `increase` would miss the first event.
-        for name in [LEADER_CHANGES, SNAPSHOTS, SNAPSHOT_BYTES] {
+        for name in [LEADER_CHANGES, REBUILDS, SNAPSHOTS, SNAPSHOT_BYTES] {
             counter!(name, self.labels.clone()).increment(0);
         }
         let mut lag = if is_leader { lag(&group.changes.progress()) } else { BTreeMap::new() };
@@ -106,7 +106,7 @@ impl Drop for Gauges {
         for name in [HAS_LEADER, IS_LEADER] {
             gauge!(name, self.labels.clone()).set(0);
         }
-        for name in [TERM, COMMIT_INDEX, APPLIED_INDEX, STALLED, SNAPSHOTS_FAILING] {
+        for name in [TERM, COMMIT_INDEX, APPLIED_INDEX, STALLED, DIVERGED, SNAPSHOTS_FAILING] {
             gauge!(name, self.labels.clone()).set(f64::NAN);
         }
     }

@@ -11,7 +11,6 @@ use synod_transport::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::group::DefaultReplica;
-use crate::base::environment::wall_time;
 use crate::net::rpc::{Request, Response, Router};
 
 /// How many election timeouts pass between two probes.
@@ -27,6 +26,7 @@ const UP: &str = "synod_peer_up";
 /// Exchanges names with all members. A node that has just joined lacks their names, and their addresses may not lead to them. So it also
 /// asks its seeds, and the members that those have named.
 pub(crate) async fn round(group: &DefaultReplica, router: &Router) {
+    group.changes.clock.follow(&group.members());
     let mut targets = group.others();
     if targets.is_empty() || group.members().iter().any(|(_, it)| !group.changes.names.knows(it.store)) {
         let further: Vec<_> = router.all().into_iter().filter(|it| !targets.contains(it)).collect();
@@ -46,7 +46,8 @@ pub(crate) async fn round(group: &DefaultReplica, router: &Router) {
         if let Some((id, _)) =
             members.iter().find(|(_, it)| it.store.0 == peer.store && it.store != group.store)
         {
-            let skew = (peer.time as f64 - wall_time() as f64) / 1e6 + sent.elapsed().as_secs_f64() / 2.0;
+            let skew = (peer.time as f64 - group.changes.clock.own_micros() as f64) / 1e6
+                + sent.elapsed().as_secs_f64() / 2.0;
             report(SKEW, group.identity.id, id, skew);
             group.space.note(peer.store, peer.is_full);
         }

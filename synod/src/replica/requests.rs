@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_node::{Consistency, Handle, ProposeError, ReadError};
-use synod_service::internal::{Feed, is_for_leader, owned_request};
+use synod_service::internal::{Digests, Feed, check_request, is_for_leader, owned_request};
 use synod_service::{Diverged, WatchError};
 use synod_transport::ids::NodeId;
 
 use super::erased::{AnyService, AppType};
 use super::queries::QueryPlaces;
+use crate::base::message::ReplicaRequest;
 use crate::net::rpc::Response;
 
 /// How long a watch waits for a change before it gets an empty batch.
@@ -97,6 +98,24 @@ pub(crate) trait Serve: Sync {
             Ok(batch) => Response::Done(batch),
             Err(WatchError::Missed(through)) => Response::Missed(through),
             Err(error) => Response::NotDone(error.to_string()),
+        }
+    }
+
+    /// Answers another replica of the same group. Only an application has `digests`.
+    async fn answer_sibling(&self, request: ReplicaRequest, digests: Option<&Digests>) -> Response {
+        match (request, digests) {
+            (ReplicaRequest::Applies, _) => {
+                self.handle().status().stalled.map_or(Response::Done(Bytes::new()), Response::NotDone)
+            }
+            (_, None) => Response::Unsupported("this node runs a bare `Service`".to_owned()),
+            (ReplicaRequest::Checksum { index }, Some(digests)) => {
+                let missing = || Response::NotDone(format!("there is no checksum for entry {index}"));
+                digests.at(index).map_or_else(missing, Response::cbor)
+            }
+            (ReplicaRequest::NewestChecksum, Some(digests)) => digests
+                .newest()
+                .map_or_else(|| Response::NotDone("there is no checksum".to_owned()), Response::cbor),
+            (ReplicaRequest::Compare, Some(_)) => self.propose(check_request()).await,
         }
     }
 

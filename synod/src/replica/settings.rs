@@ -8,10 +8,9 @@ use tokio::sync::Mutex;
 use super::erased::{AnyService, AppType};
 use super::group::DefaultReplica;
 use super::requests::Serve;
+use crate::base::message::program::FORMAT_5;
 use crate::net::rpc::Response;
 
-/// The first log format with settings.
-const FORMAT_5: u8 = 5;
 /// How many entries one command waits for. Each has at least 256 KiB of the SQL that the log lacks, and more may be needed only because the
 /// database keeps growing.
 const MAX_ENTRIES: usize = 64;
@@ -36,6 +35,18 @@ impl Configured<'_> {
         }
         // Boxed, so that this future stays small.
         Box::pin(self.update(replica, request)).await
+    }
+
+    /// Whether this replica should [`refresh`](Self::refresh) the settings if it leads. No client comes before the command of a timer.
+    pub(crate) fn are_due_for_timers(&self) -> bool {
+        let can_propose = || self.node.versions.older_than(&self.node.changes, FORMAT_5).is_none();
+        self.app.is_sql && self.feed.has_timers() && !self.holds() && can_propose()
+    }
+
+    pub(crate) async fn refresh(&self, replica: &impl Serve) {
+        if let Err(why) = self.prepare(replica, &Bytes::new()).await {
+            tracing::debug!("the settings in the log stay for now: {why}");
+        }
     }
 
     fn holds(&self) -> bool {

@@ -140,6 +140,9 @@ impl Versions {
         let announcement = Announcement { store: store.unwrap_or(member.store.0), program };
         if announcement.is_current(id.get(), &members) {
             changes.priorities.discover(id, response);
+            if let Response::Description(peer) = response {
+                changes.clock.note(id, peer.time, &members);
+            }
             self.change(|state| {
                 state.known.retain(|id, it| it.is_current(*id, &members));
                 state.known.insert(id.get(), announcement);

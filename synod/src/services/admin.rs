@@ -221,7 +221,7 @@ impl fmt::Debug for Admin {
     }
 }
 
-fn read_cbor<T: DeserializeOwned>(response: Response) -> Result<T, AdminError> {
+pub(crate) fn read_cbor<T: DeserializeOwned>(response: Response) -> Result<T, AdminError> {
     match response {
         Response::Done(reply) => minicbor_serde::from_slice(&reply)
             .map_err(|error| AdminError::Refused(format!("the node's reply can't be read: {error}"))),

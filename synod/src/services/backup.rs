@@ -9,4 +9,5 @@ mod one_group;
 pub(crate) mod parallel;
 pub(crate) mod restore;
 pub(crate) mod server;
+pub(crate) mod states;
 pub(crate) mod transfer;

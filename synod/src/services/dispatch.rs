@@ -18,18 +18,19 @@ use super::redundancy::Surveyor;
 use super::shared_log::SharedLog;
 use crate::base::environment::Environment;
 use crate::base::message::program::NodeDetails;
-use crate::base::metrics::{SNAPSHOTS_FAILING, TIMERS_REFUSED};
+use crate::base::metrics::{DIVERGED, SNAPSHOTS_FAILING, TIMERS_REFUSED};
 use crate::net::rpc::{Request, Response, Rpc};
 use crate::replica::erased::migration;
 use crate::replica::group::DefaultReplica;
 use crate::replica::metrics::labels;
 use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve as _};
 use crate::replica::settings::{Configured, SettingsTurn};
+use crate::replica::time_reset::reset_time;
 use crate::replica::versions::Needs;
 
 /// How often sessions and failing snapshots are counted.
 const COUNT_INTERVAL: Duration = Duration::from_secs(5);
-const PURGE_INTERVAL: Duration = Duration::from_secs(1);
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(1);
 
 const NO_GROUPS: &str = "this node hosts no groups; use `NodeBuilder::group_kind` on all nodes";
 
@@ -86,6 +87,10 @@ impl Rpc for Services {
             Request::CanMigrate => {
                 Box::pin(self.rehearse()).await.map_err(|error| Response::Refused(error.to_string()))
             }
+            Request::Replica(request) => {
+                Ok(Box::pin(self.group.answer_sibling(request, Some(self.feed.condition().digests()))).await)
+            }
+            Request::ResetTime => Box::pin(reset_time(&self.group, &*self.group)).await,
             Request::Migrate => Ok(self.group.propose(migration()).await),
             request => Ok(self.group.request(request).await),
         };
@@ -115,9 +120,12 @@ impl Services {
         self.group.space.admit(|| (self.log.app.frees_space)(&request))?;
         // In format version 2, sessions have no owners.
         let is_migrated = (owner.is_some() || self.log.awaits_migration()) && self.log.is_migrated().await?;
-        let (node, app) = (&*self.group, self.log.app);
-        Configured { node, app, feed: &self.feed, turn: &self.settings }.prepare(node, &request).await?;
+        self.configured().prepare(&*self.group, &request).await?;
         Ok(self.group.call(owner.filter(|_| is_migrated), request).await)
+    }
+
+    fn configured(&self) -> Configured<'_> {
+        Configured { node: &self.group, app: self.log.app, feed: &self.feed, turn: &self.settings }
     }
 
     async fn query(&self, consistency: Consistency, query: Bytes) -> Result<Response, Response> {
@@ -177,11 +185,15 @@ pub(crate) async fn compare_states(log: Arc<SharedLog>, every: Duration) {
     }
 }
 
-/// Purges the entries from before the first [settings](crate::replica::settings) of the default group.
-pub(crate) async fn purge_when_wanted(group: Arc<DefaultReplica>, feed: Feed) {
+/// Keeps the [settings](crate::replica::settings) of the default group current for its timers, and purges the entries from before the first ones.
+pub(crate) async fn keep_settings(services: Arc<Services>) {
+    let (group, settings) = (&*services.group, services.configured());
     loop {
-        sleep(PURGE_INTERVAL).await;
-        group.shrinker.replica.purge_if_wanted(&feed).await;
+        sleep(SETTINGS_INTERVAL).await;
+        if group.require_leader().is_ok() && settings.are_due_for_timers() {
+            settings.refresh(group).await;
+        }
+        group.shrinker.replica.purge_if_wanted(&services.feed).await;
     }
 }
 
@@ -196,11 +208,13 @@ pub(crate) async fn count_sessions(log: Arc<SharedLog>) {
     }
 }
 
-/// Reports how many replicas fail to take snapshots, and how many timers the default group has refused.
+/// Reports how many replicas fail to take snapshots, how many timers the default group has refused, and whether it has diverged.
 pub(crate) async fn count_failures(services: Arc<Services>) {
     loop {
         metrics::counter!(TIMERS_REFUSED, labels(services.group.identity))
             .increment(services.feed.take_refused_timers());
+        metrics::gauge!(DIVERGED, labels(services.group.identity))
+            .set(f64::from(services.feed.condition().digests().diverged().is_some()));
         metrics::gauge!(SNAPSHOTS_FAILING, labels(services.group.identity))
             .set(services.details().failing_snapshots as f64);
         sleep(COUNT_INTERVAL).await;

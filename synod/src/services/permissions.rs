@@ -66,12 +66,14 @@ fn required_role(request: &Request) -> Role {
         | Request::CanMigrate
         | Request::Migrate
         | Request::Snapshot { .. }
+        | Request::ResetTime
         | Request::Backup(_) => Role::Admin,
         Request::Join { .. }
         | Request::Move { .. }
         | Request::Describe { .. }
         | Request::CallAs { .. }
         | Request::Beacon(_)
+        | Request::Replica(_)
         | Request::Inventory { .. }
         | Request::Examine { .. } => Role::Peer,
     }

@@ -142,9 +142,9 @@ impl Databases {
         Ok(())
     }
 
-    /// Moves the default group's directory into an incident of the quarantine.
-    pub(super) fn set_default_aside(&self, incident: &Path) -> io::Result<()> {
-        self.set_aside(DEFAULT, incident)
+    /// Moves the directory of a replica into an incident of the quarantine. `key` is `None` for the default group.
+    pub(super) fn set_one_aside(&self, key: Option<Key>, incident: &Path) -> io::Result<()> {
+        self.set_aside(&key.map_or(DEFAULT.to_owned(), name), incident)
     }
 
     /// Moves the directories of all other groups into an incident of the quarantine.
@@ -206,10 +206,7 @@ impl Slot {
 
     /// Durably stores a state next to this scratch directory. The file is named after its checksum, so a repeated attempt takes no more space.
     pub(crate) fn keep(&self, state: Frozen) -> io::Result<PathBuf> {
-        let mut out = BufWriter::new(Checksummed(self.create("replaced")?, 0));
-        state(&mut out)?;
-        let Checksummed(file, checksum) = out.into_inner()?;
-        file.sync_all()?;
+        let checksum = write_durably(self.create("replaced")?, state)?;
         let kept = self.path.with_extension(format!("replaced-{checksum:08x}"));
         fs::rename(self.path.join("replaced"), &kept)?;
         os::sync(&self.databases.root).map(|()| kept)
@@ -242,6 +239,21 @@ impl Write for Checksummed {
     fn flush(&mut self) -> io::Result<()> {
         self.0.flush()
     }
+}
+
+/// Writes a frozen state into an incident of the quarantine. Leaves no file if that fails.
+pub(super) fn write_copy(key: Option<Key>, state: Frozen, incident: &Path) -> io::Result<()> {
+    let path = incident.join(key.map_or(DEFAULT.to_owned(), name)).with_extension("state");
+    let file = private::open_options().write(true).create_new(true).open(&path)?;
+    write_durably(file, state).map(drop).or_else(|error| fs::remove_file(&path).and(Err(error)))
+}
+
+/// Returns the CRC-32C of the state.
+fn write_durably(file: File, state: Frozen) -> io::Result<u32> {
+    let mut out = BufWriter::new(Checksummed(file, 0));
+    state(&mut out)?;
+    let Checksummed(file, checksum) = out.into_inner()?;
+    file.sync_all().map(|()| checksum)
 }
 
 fn name(key: Key) -> String {

@@ -28,6 +28,7 @@ use synod_transport::wire::Reader;
 use synod_wal::{Damage, WalError};
 
 use super::copies::Lineage;
+use super::outvoted::Outvoted;
 use super::owner::{Expected, Owner};
 use super::record::{NodeIdentity, NodeRecord};
 use super::recovery::{RecoveryOptions, Replay, first_snapshot, successor};
@@ -90,6 +91,7 @@ impl Directory {
         directory.record.joining()?;
         directory.record.initial_cluster()?;
         directory.record.legacy()?;
+        Outvoted::load(&directory.record)?;
         Lineage::load(&directory.record.identity)?;
         if directory.record.node_identity.is_some() {
             directory.verify(location)?;

@@ -4,15 +4,17 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use synod_transport::service::Frozen;
 use synod_transport::store::StateStore;
 use synod_wal::Damage;
 
-use super::databases::Databases;
+use super::databases::{self, Databases};
 use super::memory::MemoryStorage;
 use super::quarantine;
 use super::state::StateFiles;
 use super::volume::Volume;
 use crate::base::error::StartError;
+use crate::base::message::catalog_change::Key;
 use crate::base::os;
 
 /// Where a node's data is. A directory's path is absolute once its stores are open.
@@ -69,7 +71,28 @@ impl Location {
             Self::Directory(directory) => quarantine::link(directory, &self.files(&[])?)?,
             Self::Memory(_) => "memory".into(),
         };
-        self.databases()?.set_default_aside(&incident).map(|()| incident)
+        self.databases()?.set_one_aside(None, &incident).map(|()| incident)
+    }
+
+    /// Keeps the wrong state of a replica in the quarantine: this frozen one, or else its database. `key` is `None` for the default group.
+    ///
+    /// A database is the user's file, so it must be kept. A frozen state is only a copy, whose loss mustn't prevent a rebuild.
+    pub(crate) fn keep_state(&self, key: Option<Key>, state: Option<Frozen>) -> io::Result<()> {
+        let databases = self.databases()?;
+        let Self::Directory(directory) = self else {
+            return if state.is_none() { databases.set_one_aside(key, "memory".as_ref()) } else { Ok(()) };
+        };
+        let is_copy = state.is_some();
+        let kept = quarantine::with_incident(directory, |incident| match state {
+            Some(state) => databases::write_copy(key, state, incident),
+            None => databases.set_one_aside(key, incident),
+        });
+        match kept {
+            Ok(incident) => tracing::warn!("the wrong state is kept in {}", incident.display()),
+            Err(error) if is_copy => tracing::error!(%error, "cannot keep a copy of the wrong state"),
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// Removes the files of the default stores, except for `records`. If that is interrupted, the rest never looks like an intact node that has

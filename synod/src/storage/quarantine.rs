@@ -50,13 +50,36 @@ pub(super) fn keep_together(directory: &Path, mut files: Vec<PathBuf>) {
         }
         _ => link(directory, &files),
     };
-    // Retry on a collision, because another thread may take the same incident number.
-    let is_collision =
-        |it: &io::Result<_>| it.as_ref().is_err_and(|it| it.kind() == ErrorKind::AlreadyExists);
-    match (1..MAX_INCIDENTS).map(|_| attempt()).find(|it| !is_collision(it)).unwrap_or_else(attempt) {
+    match despite_collisions(attempt) {
         Ok(incident) => tracing::warn!("{names} is kept in {}", incident.display()),
         Err(error) => tracing::error!(%error, "cannot keep a copy of {names}"),
     }
+}
+
+/// Lets `fill` put something into a new incident, and returns that. Half of the incidents stay free for repairs at the start.
+pub(super) fn with_incident(
+    directory: &Path,
+    fill: impl FnOnce(&Path) -> io::Result<()>,
+) -> io::Result<PathBuf> {
+    let count = incidents(directory)?.len();
+    if count >= MAX_INCIDENTS / 2 {
+        let root = directory.join(QUARANTINE);
+        return Err(io::Error::other(format!("{} holds {count} incidents; delete them", root.display())));
+    }
+    let incident = despite_collisions(|| link(directory, &[]))?;
+    if let Err(error) = fill(&incident) {
+        // Only an empty incident can be removed this way. The error that matters is the first one.
+        drop(fs::remove_dir(&incident));
+        return Err(error);
+    }
+    Ok(incident)
+}
+
+/// Repeats an attempt while another thread takes the same number for its incident.
+fn despite_collisions(attempt: impl Fn() -> io::Result<PathBuf>) -> io::Result<PathBuf> {
+    let is_collision =
+        |it: &io::Result<_>| it.as_ref().is_err_and(|it| it.kind() == ErrorKind::AlreadyExists);
+    (1..MAX_INCIDENTS).map(|_| attempt()).find(|it| !is_collision(it)).unwrap_or_else(attempt)
 }
 
 /// Durably hard-links or copies files of the data directory into a new incident, and returns the incident's directory.

@@ -1,6 +1,8 @@
 //! One node that hosts everything, on any parts.
 
 mod clients;
+mod clocks;
+mod divergence;
 mod failover;
 mod firewall;
 mod groups;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod::groups::GroupSpec;
-use synod::testing::Cluster;
-use synod::{App, ApplyError, CallError, Client, Consistency, Context, Node, Protocol};
+use synod::testing::{Cluster, MemoryNetwork};
+use synod::{App, ApplyError, CallError, Client, Consistency, Context, Node, Protocol, StartError};
 
 use super::PROTOCOLS;
-use crate::support::{assert_says, pass, simulate, soon};
+use crate::support::{Hosts, assert_says, pass, simulate, soon};
 
 /// A broken one fails on [`FATAL`], after it has changed its state.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -151,6 +151,36 @@ async fn without_a_healthy_node_clients_learn_the_cause_but_get_no_reply() {
         assert!(!error.may_have_happened() && error.to_string().contains("on fire"), "{error}");
         assert!(cluster.node(0).handle().status().term.get() - term < 50);
     }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn stalled_replicas_keep_their_leader_until_one_of_them_recovers() {
+    for group in 0..2 {
+        let mut cluster = start(3, Protocol::Raft, &[0, 1, 2]).await;
+        let client = clients(&cluster).await[group].clone();
+        let before = client.watch_from_now().await.unwrap().after();
+        assert!(matches!(client.call(&FATAL).await, Err(CallError::Unknown(_))));
+        pass(Duration::from_secs(60)).await;
+        cluster.restart(1).await.unwrap();
+        assert_eq!(client.call(&1).await, Ok(14));
+        // Each term adds an entry.
+        let entries = client.watch_from_now().await.unwrap().after() - before;
+        assert!(entries < 20, "{entries}");
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_joiner_that_stalls_says_why() {
+    let hosts = Hosts::in_memory(&MemoryNetwork::seeded(0), |_| ());
+    let first = hosts.start::<Sum>(0, hosts.entry(0)).await;
+    // The joiner is waiting for news of its membership by the time that it has stored the command.
+    hosts.memories[1].set_sync_time(Duration::from_millis(100));
+    assert_eq!(first.call(&FATAL).await, Ok(13));
+    let joiner = hosts.builder(1, Sum { sum: 0, is_broken: true });
+    let error = soon(joiner.start(hosts.entry(1))).await.unwrap_err();
+    assert!(matches!(&error, StartError::Failed(why) if why.contains("the disk is on fire")), "{error}");
 }
 
 /// The default group and another one.

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use metrics_exporter_prometheus::PrometheusBuilder;
 use serde::{Deserialize, Serialize};
 use synod::groups::GroupSpec;
 use synod::testing::Cluster;
@@ -19,6 +20,8 @@ pub(crate) enum Command {
     Set(Duration, usize),
     Ring(SystemTime),
     Cancel(TimerId),
+    /// The run with this number of a job that runs each second.
+    Job(u32),
 }
 
 impl App for Alarms {
@@ -35,6 +38,13 @@ impl App for Alarms {
             }
             Command::Ring(set_at) => self.0.push(cx.now().duration_since(set_at)?),
             Command::Cancel(timer) => cx.cancel(timer),
+            Command::Job(run) => {
+                cx.schedule_next(SECOND, &Command::Job(run + 1));
+                if run == 1 {
+                    return Err(ApplyError::refused("not today"));
+                }
+                self.0.push(run * SECOND);
+            }
         }
         Ok(None)
     }
@@ -56,10 +66,10 @@ impl Query<Alarms> for Rung {
     }
 }
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(super) const SECOND: Duration = Duration::from_secs(1);
 
 /// Clients of the default group and of another one.
-async fn start(protocol: Protocol) -> (Cluster<Alarms>, [Client<Alarms>; 2]) {
+pub(super) async fn start(protocol: Protocol) -> (Cluster<Alarms>, [Client<Alarms>; 2]) {
     let build = move |storage| {
         let builder = Node::builder(storage, Alarms::default()).group_kind("alarms", Alarms::default);
         builder.options(|it| (it.protocol, it.driver.snapshot_after_commands) = (protocol, 2))
@@ -71,13 +81,13 @@ async fn start(protocol: Protocol) -> (Cluster<Alarms>, [Client<Alarms>; 2]) {
     (cluster, clients)
 }
 
-async fn set(clients: &[Client<Alarms>], delay: Duration, count: usize) {
+pub(super) async fn set(clients: &[Client<Alarms>], delay: Duration, count: usize) {
     for client in clients {
         client.call(&Command::Set(delay, count)).await.unwrap();
     }
 }
 
-async fn assert_rung(clients: &[Client<Alarms>], count: usize, times: std::ops::Range<Duration>) {
+pub(super) async fn assert_rung(clients: &[Client<Alarms>], count: usize, times: std::ops::Range<Duration>) {
     for client in clients {
         let rung = soon(client.ask(&Rung)).await.unwrap();
         assert_eq!(rung.len(), count);
@@ -144,4 +154,22 @@ async fn a_distant_timer_writes_nothing_to_the_log() {
     let before = last_entry().await;
     pass(20 * SECOND).await;
     assert_eq!(last_entry().await, before);
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_recurring_job_goes_on_after_a_refusal_which_is_counted() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let (_cluster, clients) = start(Protocol::Raft).await;
+    for client in &clients {
+        client.call(&Command::Job(0)).await.unwrap();
+    }
+    pass(10 * SECOND).await;
+    for client in &clients {
+        assert_eq!(client.ask(&Rung).await.unwrap()[..3], [0, 2, 3].map(Duration::from_secs));
+    }
+    let text = recorder.handle().render();
+    let counters = text.lines().filter(|it| it.starts_with("synod_timers_refused_total"));
+    assert_eq!(counters.filter(|it| it.ends_with(" 2")).count(), 3, "{text}");
 }

@@ -84,15 +84,16 @@ async fn write<T: Data>(hosts: &Hosts, count: usize, command: &[u8]) {
 
 async fn call<A: App>(client: &Client<A>, request: Vec<u8>) -> Bytes {
     let request = Ask::Call(request.into());
-    soon(async {
-        loop {
-            match client.cluster().ask(&request).await {
-                Answer::Done(reply) => return reply,
-                _ => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
+    let mut reply = Bytes::new();
+    let is_done = async || match client.cluster().ask(&request).await {
+        Answer::Done(bytes) => {
+            reply = bytes;
+            true
         }
-    })
-    .await
+        _ => false,
+    };
+    Wait::DEFAULT.until_async(is_done).await;
+    reply
 }
 
 /// The record that 2078c7b4 stores once it has met another member.

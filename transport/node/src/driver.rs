@@ -29,7 +29,7 @@ use bytes::Bytes;
 use synod_transport::host::{Host, HostError};
 use synod_transport::ids::{NodeId, Position, Tag, Term};
 use synod_transport::log::Entry;
-use synod_transport::machine::{Event, Machine, Role};
+use synod_transport::machine::{Event, Machine, Refusal, Role};
 use synod_transport::net::{Inbound, Received, Transport};
 use synod_transport::service::Service;
 use synod_transport::store::{LogStore, SnapshotStore};
@@ -191,7 +191,17 @@ where
     /// Replaces the system's wall clock in the stamps of a service that uses time, for a simulation. `clock` returns the time since 1970.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_wall_clock(mut self, clock: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
+    pub fn with_wall_clock(self, clock: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
+        self.with_checked_clock(move |_| clock())
+    }
+
+    /// The same for a clock that checks itself against the time in the log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_checked_clock(
+        mut self,
+        clock: impl Fn(Duration) -> Duration + Send + Sync + 'static,
+    ) -> Self {
         self.stamps.wall_clock = Some(Box::new(clock));
         self
     }
@@ -232,7 +242,9 @@ where
     async fn run_rounds(&mut self) -> Result<(), NodeError> {
         self.check_start()?;
         let mut timer = Timer::new();
-        self.stamps.observe(self.service.here().and_then(|turn| turn.service.timing()), || timer.now());
+        if let Some(turn) = self.service.here() {
+            self.stamps.observe(&turn.service, turn.applied.index, &|| timer.now());
+        }
         self.host.wake(timer.now())?;
         self.handle_events();
         self.send_frames()?;
@@ -265,6 +277,7 @@ where
     /// Handles everything that is ready. If nothing is, this is pending, and every source will wake the task.
     fn poll_round(&mut self, cx: &mut Context<'_>, timer: &mut Timer) -> Poll<Result<Round, NodeError>> {
         if self.requests.stop.poll_recv(cx).is_ready() {
+            self.record_time(timer.now(), timer)?;
             return Poll::Ready(Ok(Round::Stop));
         }
         let now = timer.now();
@@ -273,7 +286,7 @@ where
         busy |= self.take_peer_down(now, cx)?;
         busy |= self.take_proposals(now, timer, cx)?;
         busy |= self.take_reads(timer, cx)?;
-        busy |= self.take_commands(now, cx)?;
+        busy |= self.take_commands(now, timer, cx)?;
         busy |= self.act_for_service(now, timer)?;
         busy |= self.check_timer(now, cx, timer)?;
         busy |= self.pass_snapshots(now, cx)?;
@@ -392,7 +405,12 @@ where
         Ok(busy)
     }
 
-    fn take_commands(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<bool, HostError> {
+    fn take_commands(
+        &mut self,
+        now: Instant,
+        timer: &Timer,
+        cx: &mut Context<'_>,
+    ) -> Result<bool, HostError> {
         for taken in 0..self.options.max_batch {
             if !self.host.has_room() {
                 return Ok(taken > 0);
@@ -400,7 +418,11 @@ where
             let tag = self.last_tag.next();
             let Poll::Ready(command) = self.commands.poll_next(cx, tag) else { return Ok(taken > 0) };
             self.last_tag = tag;
-            self.host.command(now, tag, command)?;
+            self.record_time(now, timer)?;
+            match self.host.has_room() {
+                true => self.host.command(now, tag, command)?,
+                false => self.commands.refuse(tag, Refusal::Busy),
+            }
         }
         Ok(true)
     }

@@ -13,7 +13,7 @@ use crate::error::{ProposeError, ReadError, SnapshotError};
 use crate::gate::Gated;
 use crate::options::Options;
 use crate::queue::{self, queue};
-use crate::request::{self, Consistency, Read, SnapshotReply};
+use crate::request::{self, Consistency, Part, Read, SnapshotRequest};
 use crate::status::Status;
 use crate::sync::{mpsc, oneshot};
 
@@ -21,7 +21,7 @@ use crate::sync::{mpsc, oneshot};
 pub(crate) struct Requests<V> {
     pub(crate) proposals: queue::Receiver,
     pub(crate) reads: Gated<Read<V>>,
-    pub(crate) snapshots: Gated<SnapshotReply>,
+    pub(crate) snapshots: Gated<SnapshotRequest>,
     pub(crate) stop: Gated<()>,
     pub(crate) status: watch::Sender<Status>,
     /// Keeps the handles' shared receiver alive after the last handle is dropped, because `publish` assumes that it is always counted.
@@ -65,7 +65,7 @@ impl<V> Requests<V> {
 pub struct Handle<V> {
     proposals: queue::Sender,
     reads: ReadSender<V>,
-    snapshots: mpsc::Sender<SnapshotReply>,
+    snapshots: mpsc::Sender<SnapshotRequest>,
     stop: mpsc::Sender<()>,
     /// All handles share one receiver, so that any further one is a watcher.
     status: Arc<watch::Receiver<Status>>,
@@ -226,8 +226,12 @@ impl<V> Handle<V> {
     /// # Errors
     /// See [`SnapshotError`].
     pub async fn snapshot(&self) -> Result<SnapshotMeta, SnapshotError> {
+        self.ask_store(None).await
+    }
+
+    pub(crate) async fn ask_store(&self, part: Option<Part>) -> Result<SnapshotMeta, SnapshotError> {
         let (to, reply) = oneshot::channel();
-        let sent = self.snapshots.send(to).await;
+        let sent = self.snapshots.send(Box::new((part, to))).await;
         if sent.is_err() {
             return Err(SnapshotError::Stopped);
         }
@@ -313,7 +317,7 @@ mod tests {
         let mut reply = pin!(handle.receive(reply));
         assert!(poll(reply.as_mut()).is_pending(), "nobody has replied");
         drop(requests);
-        place.send(to);
+        place.send(Box::new((None, to)));
         assert_eq!(poll(reply), Poll::Ready(None));
     }
 }

@@ -14,6 +14,8 @@ mod error;
 mod gate;
 mod handle;
 mod intake;
+#[doc(hidden)]
+pub mod internal;
 mod options;
 mod pipelining;
 mod queue;

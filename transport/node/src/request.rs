@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use bytes::Bytes;
+use synod_transport::ids::LogIndex;
 use synod_transport::store::SnapshotMeta;
 
 use crate::error::{ReadError, SnapshotError};
@@ -23,6 +25,22 @@ pub enum Consistency {
 
 /// Where to send the result of a request for a snapshot.
 pub(crate) type SnapshotReply = oneshot::Sender<Result<SnapshotMeta, SnapshotError>>;
+
+/// A request to take a snapshot, or to store this part of one. It is boxed, because even an empty channel has room for 32.
+pub(crate) type SnapshotRequest = Box<(Option<Part>, SnapshotReply)>;
+
+/// A part of another replica's state.
+#[derive(Clone, Debug)]
+pub struct Part {
+    /// The last entry that the state includes.
+    pub index: LogIndex,
+    /// Where in the state these bytes begin.
+    pub offset: u64,
+    /// The bytes.
+    pub bytes: Bytes,
+    /// In the last part: the CRC-32C of the whole state.
+    pub checksum: Option<u32>,
+}
 
 /// Runs a read on the service, or tells its caller why that isn't possible.
 pub(crate) type ReadFn<V> = Box<dyn FnOnce(Result<&V, ReadError>) + Send>;

@@ -6,7 +6,8 @@ use synod_transport::store::StoreError;
 use synod_transport::store::snapshot::{Chunk, SnapshotMeta, SnapshotStore, receive};
 
 use crate::background::Work;
-use crate::error::NodeError;
+use crate::error::{NodeError, SnapshotError};
+use crate::request::SnapshotReply;
 use crate::saving::save;
 
 pub(crate) type Store = Box<dyn SnapshotStore + Send>;
@@ -24,6 +25,8 @@ pub(crate) enum Job {
     Read(Chunk, usize),
     /// Stores a part of a received snapshot.
     Receive(Chunk, Bytes),
+    /// The same for a part that a caller has fetched. The protocol learns only of the whole snapshot.
+    Install(Chunk, Bytes, SnapshotReply),
     /// Stores the service's state, of which only the position and the configuration are known.
     Save(SnapshotMeta, Frozen),
 }
@@ -50,6 +53,16 @@ impl Work for StoreWork {
                 let snapshot = chunk.snapshot.clone();
                 let stored = unless_fatal(receive(store.as_mut(), chunk, &bytes))?.unwrap_or(0);
                 Outcome::Received(snapshot, stored)
+            }
+            Job::Install(chunk, bytes, caller) => {
+                let snapshot = chunk.snapshot.clone();
+                let stored = receive(store.as_mut(), chunk, &bytes);
+                // The caller may have gone.
+                drop(caller.send(stored.clone().map(|_| snapshot.clone()).map_err(SnapshotError::Failed)));
+                match unless_fatal(stored)? {
+                    Some(stored) if stored == snapshot.len => Outcome::Received(snapshot, stored),
+                    _ => return Ok(()),
+                }
             }
             Job::Save(snapshot, frozen) => Outcome::Saved(save(store.as_mut(), snapshot, frozen)),
         });

@@ -3,6 +3,7 @@
 //! ```text
 //!  Handle::snapshot ─▶ the service freezes its state ─▶ the store writes it ──────────────▶ the machine hears of it
 //!  received chunk ───▶ the store writes it ─▶ after the last one, the service is restored ─▶ the machine hears of it
+//!  installed part ───▶ the same
 //!  requested chunk ──▶ the store reads it ─▶ a frame
 //! ```
 
@@ -16,7 +17,7 @@ use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::machine::{Machine, Message, Outgoing};
 use synod_transport::net::{Class, Frame};
 use synod_transport::service::Frozen;
-use synod_transport::store::snapshot::SnapshotMeta;
+use synod_transport::store::snapshot::{Chunk, SnapshotMeta};
 use synod_transport::store::{LogStore, StoreError};
 use synod_transport::time::Instant;
 use synod_transport::wire::Writer;
@@ -27,7 +28,7 @@ use crate::early_chunks::EarlyChunks;
 use crate::error::{NodeError, SnapshotError};
 use crate::gate::Gated;
 use crate::options::{COST_BYTES, Options};
-use crate::request::SnapshotReply;
+use crate::request::{Part, SnapshotReply, SnapshotRequest};
 use crate::store_work::{Job, Outcome, Store, StoreWork};
 use crate::workers::Workers;
 
@@ -100,11 +101,27 @@ impl<T: Message> Transfers<T> {
     }
 
     /// Accepts the next request for a snapshot, once the last one is done.
-    pub(crate) fn take_caller(&mut self, cx: &mut Context<'_>, callers: &mut Gated<SnapshotReply>) -> bool {
+    pub(crate) fn take_caller<M: Machine>(
+        &mut self,
+        host: &Host<M, impl LogStore>,
+        cx: &mut Context<'_>,
+        callers: &mut Gated<SnapshotRequest>,
+    ) -> bool {
         if self.saving {
             return false;
         }
-        let Poll::Ready(Some(caller)) = callers.poll_recv(cx) else { return false };
+        let Poll::Ready(Some(request)) = callers.poll_recv(cx) else { return false };
+        let (part, caller) = *request;
+        if let Some(part) = part {
+            match describe(host, &part).filter(|_| self.work.is_some()) {
+                Some(chunk) => self.jobs.push_back(Job::Install(chunk, part.bytes, caller)),
+                // The caller may have gone.
+                None => drop(caller.send(Err(SnapshotError::Failed(StoreError::Misuse(
+                    "this node can't store a snapshot that ends with this entry",
+                ))))),
+            }
+            return true;
+        }
         self.caller = Some(caller);
         self.start();
         if !self.freeze {
@@ -327,6 +344,16 @@ impl<T: Message> Transfers<T> {
     }
 }
 
+/// The chunk that a part stands for, if the log has its committed entry. Only the last part knows the length of its snapshot.
+fn describe<M: Machine>(host: &Host<M, impl LogStore>, part: &Part) -> Option<Chunk> {
+    let (index, mut entries) = (Some(part.index).filter(|it| *it <= host.apply_through())?, Vec::new());
+    host.store().read(index, index, usize::MAX, &mut entries).ok()?;
+    let len = part.checksum.map_or(u64::MAX, |_| part.offset.saturating_add(part.bytes.len() as u64));
+    let (at, configuration) = (entries.first()?.position, host.machine().configuration_at(index));
+    let snapshot = SnapshotMeta { at, configuration, len, checksum: part.checksum.unwrap_or(0) };
+    Some(Chunk { snapshot, offset: part.offset })
+}
+
 /// The position of the last entry that the service has applied before the start.
 pub(crate) fn last_applied<M: Machine, S: LogStore>(host: &Host<M, S>) -> Position {
     let (index, base) = (host.applied(), host.store().summary().base);
@@ -359,7 +386,7 @@ pub(crate) fn check_end<M: Machine, S: LogStore>(
 mod tests {
     use core::convert::Infallible;
 
-    use synod_transport::store::snapshot::{Chunk, MemSnapshotStore};
+    use synod_transport::store::snapshot::MemSnapshotStore;
 
     use super::*;
 

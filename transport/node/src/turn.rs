@@ -9,7 +9,7 @@ use synod_transport::service::{Frozen, Service};
 use synod_transport::store::{SnapshotMeta, SnapshotStore, StoreError};
 
 use crate::background::{Work, panic_text};
-use crate::error::NodeError;
+use crate::error::{NodeError, ReadError};
 use crate::request::ReadFn;
 use crate::saving::restore;
 use crate::stall::Unapplied;
@@ -161,9 +161,12 @@ impl<V: Service + Send + 'static> Work for Turn<V> {
             return restored.map_err(NodeError::Snapshots);
         }
         // Reads come first and are answered at once, because they don't need the new commands.
+        let obstacle = (!self.reads.is_empty()).then(|| self.service.cannot_apply()).flatten();
         for read in self.reads.drain(..) {
-            read(Ok(&self.service));
+            read(obstacle.clone().map_or(Ok(&self.service), |cause| Err(ReadError::Stalled(cause))));
         }
+        // Let the service begin its stall, even without a command.
+        self.is_retry |= obstacle.is_some();
         self.apply()?;
         let (commands, replies) = (self.commands.len(), self.replies.len());
         if replies != commands {

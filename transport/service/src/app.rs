@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::condition::Condition;
 use crate::context::{ApplyError, Context, TimerChange, TimerId};
 use crate::query::{Interrupt, Queries};
 use crate::settings::Settings;
@@ -156,7 +157,7 @@ pub trait App: State {
         None
     }
 
-    /// Whether the next three methods return anything. As a constant, it keeps other programs from compiling the code that uses them.
+    /// Whether the following methods do anything. As a constant, it keeps other programs from compiling the code that uses them.
     #[doc(hidden)]
     const IS_SQL_APP: bool = false;
 
@@ -171,6 +172,16 @@ pub trait App: State {
         None
     }
 
+    /// Where the database reports damage, and writes of other programs.
+    #[doc(hidden)]
+    fn condition(&self) -> Option<Condition> {
+        None
+    }
+
+    /// Closes the database, so that it can be moved away. [`State::open_in`] follows.
+    #[doc(hidden)]
+    fn close_database(&mut self) {}
+
     /// The present state, for one typed query that runs on another thread. If this is pending, ask again once the running queries have ended.
     #[doc(hidden)]
     fn copy_for_query(&self) -> Poll<Option<(Self, Interrupt)>>
@@ -184,7 +195,8 @@ pub trait App: State {
 impl<A: App> Context<A> {
     const HAS_TIME: () = assert!(A::USES_TIME, "set `const USES_TIME: bool = true` in the `App`");
 
-    /// The leader's wall clock when it accepted this command, or the time of an earlier command if that is later. So the time never goes back.
+    /// The leader's wall clock when it accepted this command, or a later time if earlier commands have seen one. So the time never goes back, unless an
+    /// operator resets it, and a timer's command sees at least its deadline.
     pub fn now(&self) -> SystemTime {
         let () = Self::HAS_TIME;
         self.wall_time()

@@ -16,8 +16,12 @@ pub(crate) struct Database {
     pub(crate) directory: Option<PathBuf>,
     /// The owner that was stored in the database when it was opened.
     pub(crate) owner: Option<Vec<u8>>,
+    /// The owner that it has since.
+    pub(crate) claimed: Option<Vec<u8>>,
     /// Whether its content is known to come from this replica's log.
     pub(crate) is_own: bool,
+    /// Whether it was closed because it is wrong, and no empty one has been opened since.
+    pub(crate) is_closed: bool,
 }
 
 pub(crate) fn owner_note(owner: &[u8]) -> Note {

@@ -2,15 +2,19 @@
 //!
 //! From time to time, the leader writes a request for a check to the log. Every node computes a checksum of its state at exactly that
 //! entry, on a thread of its own. The next such request contains the leader's last checksum, and all others compare theirs with it.
+//! That doesn't show who is wrong, so a node also asks the other replicas for their checksums.
 //!
 //! Checksums of different programs aren't compared, so a rolling upgrade raises no alarm.
 
 mod fingerprint;
 mod survey;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-pub(crate) use fingerprint::{Fingerprint, FrozenFingerprint, MAX_LAYOUTS, survey};
+pub use fingerprint::{Fingerprint, FrozenFingerprint};
+pub(crate) use fingerprint::{MAX_LAYOUTS, survey};
+use serde::{Deserialize, Serialize};
 pub(crate) use survey::{Extent, Survey};
 
 use crate::codec::large_stack;
@@ -19,17 +23,33 @@ use crate::codec::large_stack;
 pub(crate) const VERSION_MASK: u32 = 0xff;
 /// How many checksums of one replica are computed at a time.
 const MAX_THREADS: usize = 2;
+/// How many checksums are kept for replicas that are slower than this one.
+const MAX_RECENT: usize = 3;
 
 /// The checksum of a state, and the entry after which it was computed.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Digest {
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Digest {
     pub(crate) index: u64,
     /// The application's version. `None` if the checksum comes from format version 2, which computed it in another way.
     pub(crate) version: Option<u32>,
     pub(crate) state: Fingerprint,
 }
 
-/// The state of this node differs from the leader's.
+impl Digest {
+    /// The entry after which it was computed.
+    pub fn index(&self) -> u64 {
+        self.index
+    }
+
+    /// Whether the states are equal. `None` if the checksums are of different entries, or of different types.
+    pub fn matches(&self, other: &Self) -> Option<bool> {
+        let is_comparable = (self.index, self.version) == (other.index, other.version)
+            && !self.state.has_other_types_than(&other.state);
+        is_comparable.then_some(self.state.checksum == other.state.checksum)
+    }
+}
+
+/// The state of this node differs from the leader's, or from that of the majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "after entry {by}, this node and the leader had different states, but they were equal after entry {after}: the application uses a \
@@ -42,19 +62,67 @@ pub struct Diverged {
     pub by: u64,
 }
 
-/// This node's newest checksum, and the results of comparing checksums with the leader's.
+/// A replica's latest checksums, and the results of comparing them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Digests(Arc<Mutex<Known>>);
+pub struct Digests(Arc<Mutex<Known>>);
 
 #[derive(Debug, Default)]
 struct Known {
-    newest: Option<Digest>,
+    recent: BTreeMap<u64, Digest>,
+    /// The checksums up to this entry need no comparison: a majority has confirmed the state, or a snapshot has replaced it.
+    settled: u64,
+    /// The last checksum that the node has taken to ask the others about it.
+    taken: u64,
     /// The last entry after which the states were equal.
     equal: u64,
     diverged: Option<Diverged>,
+    are_conclusive: bool,
 }
 
 impl Digests {
+    /// The checksum after this entry, if it is ready and recent.
+    pub fn at(&self, index: u64) -> Option<Digest> {
+        self.lock().recent.get(&index).cloned()
+    }
+
+    /// Whether [`take_new`](Self::take_new) has a result.
+    pub fn has_new(&self) -> bool {
+        self.lock().new_one().is_some()
+    }
+
+    /// The newest checksum, unless it was returned before or needs no comparison.
+    pub fn take_new(&self) -> Option<Digest> {
+        let mut known = self.lock();
+        known.new_one().cloned().inspect(|digest| known.taken = digest.index)
+    }
+
+    /// Notes that a majority has the same state after this entry. If the leader's checksum differs, the leader is wrong.
+    pub fn confirm(&self, index: u64) {
+        self.settle(index);
+        self.lock().equal = index;
+    }
+
+    /// Notes that a majority has another checksum after this entry, although that doesn't prove the state wrong.
+    pub fn report(&self, index: u64) {
+        self.lock().differs(index);
+    }
+
+    /// Whether equal states have equal checksums: see [`State::is_canonical`](crate::State::is_canonical).
+    pub fn are_conclusive(&self) -> bool {
+        self.lock().are_conclusive
+    }
+
+    pub(crate) fn set_conclusive(&self, are_conclusive: bool) {
+        self.lock().are_conclusive = are_conclusive;
+    }
+
+    /// Forgets the differences up to this entry.
+    pub(crate) fn settle(&self, index: u64) {
+        let mut known = self.lock();
+        known.settled = known.settled.max(index);
+        known.diverged.take_if(|it| it.by <= index);
+    }
+
     /// Whether too many checksums are being computed to start another. Replaying a log can request many at once.
     pub(crate) fn is_busy(&self) -> bool {
         // Each computing thread holds a clone of the `Arc`.
@@ -65,7 +133,7 @@ impl Digests {
     pub(crate) fn compute(&self, index: u64, version: u32, state: FrozenFingerprint) {
         let (this, version) = (self.clone(), Some(version & VERSION_MASK));
         let work = move || match state() {
-            Ok(state) => this.lock().newest = Some(Digest { index, version, state }),
+            Ok(state) => this.lock().add(Digest { index, version, state }),
             Err(error) => tracing::warn!(%error, "can't compare the state with that of other nodes"),
         };
         if let Err(error) = large_stack().spawn(work) {
@@ -74,33 +142,47 @@ impl Digests {
     }
 
     /// The newest checksum that is ready.
-    pub(crate) fn newest(&self) -> Option<Digest> {
-        self.lock().newest.clone()
+    pub fn newest(&self) -> Option<Digest> {
+        self.lock().recent.values().next_back().cloned()
     }
 
     /// Compares this node's state with the leader's. Does nothing if this node hasn't computed the same checksum.
     pub(crate) fn compare(&self, leader: &Digest) {
         let known = &mut *self.lock();
-        let Some(mine) = known.newest.as_ref().filter(|mine| mine.index == leader.index) else { return };
-        if mine.version != leader.version || mine.state.has_other_types_than(&leader.state) {
-            tracing::info!(
-                "the states after entry {} aren't compared, because the leader has other types",
-                mine.index
-            );
-            return;
-        }
-        if mine.state.checksum == leader.state.checksum {
-            known.equal = mine.index;
-        } else if known.diverged.is_none() {
-            known.diverged = Some(Diverged { after: known.equal, by: mine.index });
+        let (index, settled) = (leader.index, known.settled);
+        let Some(mine) = known.recent.get(&index).filter(|_| index > settled) else { return };
+        match mine.matches(leader) {
+            Some(true) => known.equal = known.equal.max(index),
+            Some(false) => known.differs(index),
+            None => tracing::info!(
+                "the states after entry {index} aren't compared, because the leader has other types"
+            ),
         }
     }
 
-    pub(crate) fn diverged(&self) -> Option<Diverged> {
+    /// Whether the state differs from that of a leader, and no majority has decided yet.
+    pub fn diverged(&self) -> Option<Diverged> {
         self.lock().diverged
     }
 
     fn lock(&self) -> MutexGuard<'_, Known> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Known {
+    fn add(&mut self, digest: Digest) {
+        self.recent.insert(digest.index, digest);
+        if self.recent.len() > MAX_RECENT {
+            self.recent.pop_first();
+        }
+    }
+
+    fn differs(&mut self, index: u64) {
+        self.diverged.get_or_insert(Diverged { after: self.equal, by: index });
+    }
+
+    fn new_one(&self) -> Option<&Digest> {
+        self.recent.values().next_back().filter(|it| it.index > self.taken.max(self.settled))
     }
 }

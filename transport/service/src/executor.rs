@@ -45,7 +45,8 @@ pub(crate) struct Command<'a, A: App> {
 
 impl<A: App> Executor<A> {
     pub(crate) fn new(app: A, timers: Timers, is_stored: bool) -> Self {
-        let (feed, skipped, uncommitted) = (Feed::default(), BTreeSet::new(), is_stored.then(Vec::new));
+        let (feed, skipped, uncommitted) =
+            (Feed::new(app.condition()), BTreeSet::new(), is_stored.then(Vec::new));
         Self { app, timers, feed, skipped, legacy: Legacy::Later, uncommitted, failure: None }
     }
 

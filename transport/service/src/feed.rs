@@ -18,6 +18,7 @@ use bytes::Bytes;
 use synod_transport::wire::{Reader, WireError};
 
 use crate::codec::Format;
+use crate::condition::Condition;
 use crate::error::WatchError;
 
 /// How many bytes of commands and replies are kept for slow readers.
@@ -33,7 +34,7 @@ pub(crate) type Encoded = (Format, Bytes);
 
 /// The last events, and who waits for the next one.
 #[derive(Clone, Default)]
-pub struct Feed(Arc<Mutex<Events>>);
+pub struct Feed(Arc<Mutex<Events>>, Condition);
 
 #[derive(Default)]
 struct Events {
@@ -56,6 +57,7 @@ struct Events {
     is_over: bool,
     /// See [`Settings::hold_for`](crate::settings::Settings::hold_for).
     settings_hold_for: Option<RangeInclusive<u64>>,
+    has_timers: bool,
     wants_purge: bool,
     refused_timers: u64,
 }
@@ -72,6 +74,15 @@ struct Head {
 }
 
 impl Feed {
+    pub(crate) fn new(condition: Option<Condition>) -> Self {
+        Self(Arc::default(), condition.unwrap_or_default())
+    }
+
+    /// Whether the replica's state can be trusted.
+    pub fn condition(&self) -> &Condition {
+        &self.1
+    }
+
     /// Whether a reader has polled for an event since the last call of `trim`.
     pub fn was_watched(&self) -> bool {
         self.lock().was_watched
@@ -102,8 +113,14 @@ impl Feed {
         self.lock().settings_hold_for.as_ref().is_some_and(|it| it.contains(&free_bytes))
     }
 
-    pub(crate) fn set_settings_hold_for(&self, free_bytes: Option<RangeInclusive<u64>>) {
-        self.lock().settings_hold_for = free_bytes;
+    /// Whether a command may run without any client. Only an application with settings reports that.
+    pub fn has_timers(&self) -> bool {
+        self.lock().has_timers
+    }
+
+    pub(crate) fn set_settings_hold_for(&self, free_bytes: Option<RangeInclusive<u64>>, has_timers: bool) {
+        let mut events = self.lock();
+        (events.settings_hold_for, events.has_timers) = (free_bytes, has_timers);
     }
 
     /// Whether the applied entries must leave the log, because a later program might replay them differently.
@@ -186,6 +203,11 @@ impl Feed {
         let mut events = self.lock();
         events.applied = applied;
         events.waiting.drain(..).for_each(Waker::wake);
+    }
+
+    /// The last command in the state.
+    pub fn applied(&self) -> u64 {
+        self.lock().applied
     }
 
     /// Drops all events after the state was replaced. A reader that is behind this index gets `WatchError::Missed`.

@@ -4,6 +4,7 @@ mod app;
 mod client;
 mod cluster;
 mod codec;
+mod condition;
 mod connection;
 mod context;
 mod database;
@@ -51,16 +52,18 @@ pub use watch::{Change, Watch};
 pub mod internal {
     pub use crate::cluster::Backoff;
     pub use crate::codec::{Legacy, stream_own};
+    pub use crate::condition::{Condition, Keeper};
     pub use crate::connection::ClientSession;
     pub use crate::context::refused_after_rollback;
+    pub use crate::digest::{Digest, Digests, Fingerprint, FrozenFingerprint};
     pub use crate::error::DISK_FULL;
     pub use crate::extension::Extension;
     pub use crate::feed::Feed;
     pub use crate::guard::{guarded_request, is_unmet, take_fence};
     pub use crate::query::{DetachedQuery, Interrupt, is_for_leader};
     pub use crate::reply::extension_reply;
-    pub use crate::request::{extension_request, owned_request};
+    pub use crate::request::{check_request, extension_request, owned_request, reset_request};
     pub use crate::settings::{Settings, SettingsStep};
-    pub use crate::snapshot_head::extension_section;
+    pub use crate::snapshot_head::{extension_section, first_snapshot, last_command, skip_head};
     pub use crate::variants::Variants;
 }

@@ -3,7 +3,9 @@
 mod answering;
 mod comparing;
 mod configuring;
+mod restoring;
 
+use core::time::Duration;
 use std::any::Any;
 use std::io::Read;
 use std::path::Path;
@@ -11,13 +13,12 @@ use std::path::Path;
 use bytes::{Bytes, BytesMut};
 use synod_transport::ids::LogIndex;
 use synod_transport::log::Entry;
-use synod_transport::service::{Frozen, Service, Timing};
+use synod_transport::service::{Frozen, Service, Stamp, Timing};
 use synod_transport::store::StoreError;
 
 use crate::app::App;
-use crate::codec::{EARLIER_MARK, Format, Legacy, Limits, MARK, VERSION, with_large_stack};
+use crate::codec::{Format, Legacy, Limits, VERSION};
 use crate::database::{Database, owner_note, take_owner};
-use crate::digest::Digests;
 use crate::executor::{Executor, unreadable};
 use crate::extension::{Extension, Hosted};
 use crate::feed::Feed;
@@ -27,7 +28,7 @@ use crate::reply::{Reply, fenced, read_outcome};
 use crate::request::{Call, FIRST_NUMBER, Request};
 use crate::sessions::Sessions;
 use crate::settings::Settings;
-use crate::snapshot_head::{FORMAT_NOTE, Notes, format_note, freeze, read_head, read_notes, stream_head};
+use crate::snapshot_head::{Notes, format_note, freeze, read_notes};
 use crate::state::Note;
 use crate::watch::Watch;
 
@@ -49,7 +50,6 @@ pub struct Replica<A> {
     /// The notes that the next commit has to store.
     unsaved: Vec<Note>,
     database: Database,
-    digests: Digests,
     format: Format,
 }
 
@@ -78,7 +78,6 @@ impl<A: App> Replica<A> {
             stored,
             unsaved: Vec::new(),
             database,
-            digests: Digests::default(),
             format,
         };
         this.publish_settings();
@@ -103,7 +102,7 @@ impl<A: App> Replica<A> {
     /// Stores the owner in the database: at once, or with the restore that must follow.
     #[doc(hidden)]
     pub fn claim(&mut self, owner: &[u8], awaits_restore: bool) -> Result<(), StoreError> {
-        self.database.is_own = !awaits_restore;
+        (self.database.is_own, self.database.claimed) = (!awaits_restore, Some(owner.to_vec()));
         if self.owner().is_none_or(|stored| stored == Some(owner)) {
             return Ok(());
         }
@@ -231,6 +230,7 @@ impl<A: App> Replica<A> {
             | Request::Switch(_)
             | Request::Extension(_)
             | Request::Settings(_)
+            | Request::Reset(_)
             | Request::Stamp(_) => Err("only a node may propose this request".to_owned()),
         }
     }
@@ -287,14 +287,9 @@ impl<A: App> Replica<A> {
                 self.executor.run(command, (self.format, self.format), outcome)?;
                 Ok(Reply::Done(outcome))
             }
-            Request::Stamp(stamp) => {
-                if let Some((id, timer)) = self.executor.timers.advance(index, stamp) {
-                    let command = self.executor.read(index, timer.format, &timer.command, false)?;
-                    if let Some(why) = self.executor.run(command, (self.format, self.format), outcome)? {
-                        self.executor.feed.report_refused_timer(id, index, &why);
-                    }
-                    self.executor.timers.remove(id);
-                }
+            Request::Stamp(stamp) => self.advance(index, stamp, outcome).map(|()| Reply::Checked),
+            Request::Reset(wall) => {
+                self.executor.timers.reset(wall);
                 Ok(Reply::Checked)
             }
             Request::Extension(command) => {
@@ -318,12 +313,26 @@ impl<A: App> Replica<A> {
         }
     }
 
+    /// Applies a stamp, and executes the timer that it fires.
+    fn advance(&mut self, index: u64, stamp: Stamp, outcome: &mut Vec<u8>) -> Result<(), StoreError> {
+        let Some((id, timer)) = self.executor.timers.advance(index, stamp) else { return Ok(()) };
+        let command = self.executor.read(index, timer.format, &timer.command, false)?;
+        if let Some(why) = self.executor.run(command, (self.format, self.format), outcome)? {
+            self.executor.feed.report_refused_timer(id, index, &why);
+        }
+        self.executor.timers.remove(id);
+        Ok(())
+    }
+
     fn apply_all(
         &mut self,
         commands: &[Entry],
         replies: &mut Vec<Bytes>,
         has_callers: bool,
     ) -> Result<(), StoreError> {
+        if let Some(why) = self.executor.feed.condition().reason() {
+            return Err(StoreError::Stalled(why));
+        }
         let executed = self.execute_all(commands, replies, has_callers);
         self.executor.feed.advance(self.last);
         self.publish_settings();
@@ -360,47 +369,6 @@ impl<A: App> Replica<A> {
         self.commit_changes()
     }
 
-    /// Restores a state that the application's version `version` has written.
-    fn restore_state(
-        &mut self,
-        version: u32,
-        is_earlier: bool,
-        snapshot: &mut dyn Read,
-    ) -> Result<(), StoreError> {
-        let restore = if is_earlier { A::restore_earlier } else { A::restore };
-        if version == A::VERSION {
-            return restore(&mut self.executor.app, snapshot);
-        }
-        let mut state = Vec::new();
-        snapshot.read_to_end(&mut state)?;
-        let as_earlier = || Some([EARLIER_MARK, state.strip_prefix(MARK).filter(|_| is_earlier)?].concat());
-        let upgrade = || A::upgrade(version, &state).or_else(|| A::upgrade(version, &as_earlier()?));
-        if let Some(app) = with_large_stack(|| Ok(upgrade()))? {
-            self.executor.app = app;
-            return self.database.directory.as_ref().map_or(Ok(()), |it| self.executor.app.open_in(it));
-        }
-        let refused = |why: &str| {
-            let own = A::VERSION;
-            StoreError::Fatal(format!(
-                "the snapshot has `App::VERSION` {version}, this program has {own}, and {why}"
-            ))
-        };
-        // Without `upgrade`, accept only a newer state in CBOR: its field names show whether this older program understands all of it.
-        if version < A::VERSION || Format::of(&state)?.0 == Format::Postcard {
-            return Err(refused("`App::upgrade` doesn't convert it"));
-        }
-        restore(&mut self.executor.app, &mut state.as_slice()).map_err(|error| match error {
-            StoreError::Fatal(why) => refused(&why),
-            other => other,
-        })
-    }
-
-    /// Adopts a snapshot's last index, sessions, timers and format.
-    fn continue_after(&mut self, last: u64, Notes { sessions, timers, format, .. }: Notes) {
-        self.executor.feed.restart(last);
-        (self.last, self.sessions, self.executor.timers, self.format) = (last, sessions, timers, format);
-    }
-
     /// Makes everything that was applied so far survive a restart, if the state is in a database.
     fn commit_changes(&mut self) -> Result<(), StoreError> {
         if self.stored.is_some() {
@@ -417,16 +385,6 @@ impl<A: App> Replica<A> {
         self.unsaved.append(&mut self.extension.take_changes()?);
         Ok(())
     }
-
-    /// The changes that replace all notes of the database by these.
-    fn replacement(&mut self, notes: &[Note]) -> Result<Vec<Note>, StoreError> {
-        self.take_changes()?;
-        let sessions = self.sessions.notes()?.into_iter().map(|(key, _)| key);
-        let keys = sessions.chain(self.executor.timers.stored().keys()).chain(self.extension.keys());
-        let mut changes = self.unsaved.clone();
-        changes.extend(keys.chain([FORMAT_NOTE]).map(|key| (key, None)).chain(notes.iter().cloned()));
-        Ok(changes)
-    }
 }
 
 impl<A: App> Service for Replica<A> {
@@ -442,8 +400,12 @@ impl<A: App> Service for Replica<A> {
         self.executor.timers.timing(A::USES_TIME)
     }
 
+    fn logged_wall(&self) -> (Duration, fn(&[u8]) -> bool) {
+        self.executor.timers.wall()
+    }
+
     fn cannot_apply(&self) -> Option<String> {
-        self.app().cannot_apply()
+        self.executor.feed.condition().reason().or_else(|| self.app().cannot_apply())
     }
 
     fn applied(&self) -> LogIndex {
@@ -467,51 +429,11 @@ impl<A: App> Service for Replica<A> {
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
-        let (version, last, mut notes) = read_head(snapshot)?;
-        // Skip the restore if the database already has the snapshot's last command. Such a snapshot looks newer if it ends with protocol entries.
-        if self.database.is_own && last > 0 && (self.stored, self.last) == (Some(last), last) {
-            return Ok(());
-        }
-        take_owner(&mut notes);
-        let changes = self.stored.map(|_| self.replacement(&notes)).transpose()?;
-        let mut notes = read_notes(notes)?;
-        let restored = self.executor.prepare_restore().and_then(|()| {
-            self.restore_state(version, notes.is_earlier, snapshot)?;
-            changes.map_or(Ok(()), |changes| self.executor.app.commit(last, &changes))
-        });
-        // Allow a retry only for the same version: `App::upgrade` replaces the application itself, which no rollback undoes.
-        self.executor.finish_restore(restored, version == A::VERSION)?;
-        self.extension.restore(core::mem::take(&mut notes.extension))?;
-        self.continue_after(last, notes);
-        if self.stored.is_some() {
-            (self.stored, self.unsaved) = (Some(last), Vec::new());
-            self.take_changes()?;
-        }
-        self.publish_settings();
-        Ok(())
+        self.restore_whole(snapshot)
     }
 
     fn restore_streaming(&mut self, snapshot: &mut dyn Read, len: u64) -> Result<bool, StoreError> {
-        if self.stored.is_some() {
-            // A database needs all notes as bytes, and `restore` lets it read the stream itself.
-            return self.restore(snapshot).map(|()| true);
-        }
-        let mut snapshot = snapshot.take(len);
-        let Some(mut head) = stream_head(&mut snapshot, A::VERSION, &mut self.extension)? else {
-            return Ok(false);
-        };
-        self.executor.prepare_restore()?;
-        take_owner(&mut head.notes);
-        let (notes, len) = (read_notes(head.notes)?, snapshot.limit());
-        if !self.executor.app.restore_streaming(&mut snapshot, len)? {
-            return Ok(false);
-        }
-        self.executor.finish_restore(Ok(()), false)?;
-        if !head.has_section {
-            self.extension.restore(Vec::new())?;
-        }
-        self.continue_after(head.last, notes);
-        Ok(true)
+        self.restore_streamed(snapshot, len)
     }
 }
 

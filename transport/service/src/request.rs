@@ -15,10 +15,11 @@
 //! 11 │ after u64 │ since u64 │ wall u64   a leader's stamp, in nanoseconds; fires at most one timer
 //! 12 │ len u8 │ condition │ request       one of the above, if the extension agrees: see `guard.rs`
 //! 13 │ settings                           a change of the application's settings: see `settings.rs`
+//! 14 │ wall u64                           set the wall time, even to an earlier one
 //! ```
 //!
 //! A node of format version 2 stops at kinds 4 to 10, so they are proposed only once all members can read them. Kind 11 is proposed
-//! only for an application that uses time, and kind 13 only once all members read log format 5.
+//! only for an application that uses time, and kinds 13 and 14 only once all members read log format 5.
 
 use core::time::Duration;
 
@@ -35,6 +36,7 @@ use crate::digest::{Digest, Fingerprint, MAX_LAYOUTS, VERSION_MASK};
 const HAS_VERSION: u64 = 1 << 63;
 const VERSION_SHIFT: u32 = 55;
 const OWNED: u8 = 10;
+const RESET: u8 = 14;
 /// The number of the first command in a slot. Clients up to 2078c7b4 begin with 1, so the number tells their commands from new ones, which get
 /// stricter checks. Nodes of every release accept any number that is higher than the last.
 pub(crate) const FIRST_NUMBER: u64 = 1 << 63;
@@ -53,6 +55,7 @@ pub(crate) enum Request<'a> {
     Extension(&'a [u8]),
     Stamp(Stamp),
     Settings(&'a [u8]),
+    Reset(Duration),
 }
 
 /// A command in a session.
@@ -70,6 +73,21 @@ pub(crate) struct Call<'a> {
 #[allow(clippy::needless_pass_by_value, reason = "a released signature")]
 pub fn extension_request(command: Bytes) -> Bytes {
     Request::Extension(&command).encode()
+}
+
+/// A request that makes all replicas compute a checksum, and compare none.
+pub fn check_request() -> Bytes {
+    Request::Check(Digest::default()).encode()
+}
+
+/// A request that sets the time which commands see, as the time since 1970. Propose it only once all members read log format 5.
+pub fn reset_request(wall: Duration) -> Bytes {
+    Request::Reset(wall).encode()
+}
+
+/// Whether an entry has a [`reset_request`].
+pub(crate) fn is_reset(payload: &[u8]) -> bool {
+    payload.first() == Some(&RESET)
 }
 
 /// Marks a request as that of an authenticated client. Propose it only in format version 3. `None` if the name has over 255 bytes.
@@ -135,6 +153,10 @@ impl<'a> Request<'a> {
                 out.put_u8(if *format == Format::Postcard { 3 } else { 5 });
                 out.extend_from_slice(command);
             }
+            Self::Reset(wall) => {
+                out.put_u8(RESET);
+                out.put_u64_le(nanos(*wall));
+            }
             Self::Switch(version) => {
                 out.put_u8(7);
                 out.put_u8(*version);
@@ -157,7 +179,7 @@ impl<'a> Request<'a> {
             }
             Self::Plain(_, command) | Self::Extension(command) | Self::Settings(command) => 1 + command.len(),
             Self::Stamp(_) => STAMP_BYTES,
-            Self::Open | Self::Check(_) | Self::Switch(_) => 0,
+            Self::Open | Self::Check(_) | Self::Switch(_) | Self::Reset(_) => 0,
         }
     }
 
@@ -195,6 +217,7 @@ impl<'a> Request<'a> {
                 wall: Duration::from_nanos(from.u64()?),
             }),
             13 => Self::Settings(from.rest()),
+            RESET => Self::Reset(Duration::from_nanos(from.u64()?)),
             value => return Err(WireError::Undefined { field: "request", value: value.into() }),
         };
         if from.0.is_empty() { Ok(request) } else { Err(WireError::Trailing(from.0.len())) }
@@ -267,7 +290,7 @@ mod tests {
 
         #[test]
         fn decoded_requests_encode_to_the_same_bytes(
-            start in 0u8..15, rest in proptest::collection::vec(any::<u8>(), 0..40)
+            start in 0u8..16, rest in proptest::collection::vec(any::<u8>(), 0..40)
         ) {
             let payload = Bytes::from([&[start], rest.as_slice()].concat());
             if let Ok(request) = Request::decode(&payload) {
@@ -284,6 +307,7 @@ mod tests {
                     6 => rest.len() >= 20 && rest.len() % 8 == 4,
                     7 => rest.len() == 1,
                     11 => rest.len() == 24,
+                    14 => rest.len() == 8,
                     _ => false,
                 };
                 prop_assert!(!expected);

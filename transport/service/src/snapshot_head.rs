@@ -43,6 +43,30 @@ pub(crate) fn freeze(
     }))
 }
 
+/// The snapshot of a replica that has this state in CBOR after the entry `last`, and nothing else.
+///
+/// # Errors
+/// If the head can't be frozen.
+pub fn first_snapshot(version: u32, last: u64, state: Frozen) -> Result<Frozen, StoreError> {
+    freeze(
+        (version, last),
+        Format::Cbor,
+        (&Sessions::default(), &Timers::default()),
+        &Hosted::default(),
+        state,
+    )
+}
+
+/// Reads a snapshot up to the application's state.
+///
+/// # Errors
+/// If the snapshot can't be read.
+pub fn skip_head(snapshot: &mut dyn Read) -> io::Result<()> {
+    let mut len = [0; 8];
+    snapshot.read_exact(&mut len)?;
+    io::copy(&mut snapshot.take(u64::from_le_bytes(len)), &mut io::sink()).map(drop)
+}
+
 /// The version, the last index and the notes.
 pub(crate) fn read_head(snapshot: &mut dyn Read) -> Result<(u32, u64, Vec<Note>), StoreError> {
     let (mut len, mut head) = ([0; 8], Vec::new());
@@ -50,6 +74,11 @@ pub(crate) fn read_head(snapshot: &mut dyn Read) -> Result<(u32, u64, Vec<Note>)
     snapshot.take(u64::from_le_bytes(len)).read_to_end(&mut head)?;
     let unreadable = |error| StoreError::Fatal(format!("this version can't read the snapshot: {error}"));
     decode_own(&head).map_err(unreadable)
+}
+
+/// The index of the last command in a snapshot that begins with these bytes. `None` if they are too few.
+pub fn last_command(start: &[u8]) -> Option<u64> {
+    next::<(u32, u64)>(&mut start.get(size_of::<u64>()..)?).map(|(_, last)| last)
 }
 
 /// The state of the extension in a snapshot of any application, if it has one.

@@ -77,6 +77,12 @@ pub trait State: Send + 'static {
         Ok(())
     }
 
+    /// Whether [`freeze`](Self::freeze) writes the same bytes for equal states, whatever their history. A replica whose bytes differ from those
+    /// of the majority is then rebuilt. Otherwise the difference is only reported.
+    fn is_canonical(&self) -> bool {
+        false
+    }
+
     /// See [`Service::cannot_apply`](synod_transport::service::Service::cannot_apply).
     #[doc(hidden)]
     fn cannot_apply(&self) -> Option<String> {
@@ -141,6 +147,11 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
     fn freeze_as(&self, format: Format) -> Result<Frozen, StoreError> {
         let draft = move |state: &T, pipe| StateDraft::attempt(format, state, pipe);
         Ok(frozen(format.mark(), freeze(self, draft, move |draft| Ok((&[][..], checked(draft, format)?)))))
+    }
+
+    /// The order of maps and sets doesn't change the fingerprint.
+    fn is_canonical(&self) -> bool {
+        true
     }
 
     /// Hashes the state after a round trip through CBOR, so that it matches a restarted replica, whose values are normalised. If the round trip

@@ -21,7 +21,7 @@ use synod_transport::store::StoreError;
 use crate::codec::{CodecError, Format, decode_own, encode_own};
 use crate::context::{Moment, TimerChange};
 use crate::guard;
-use crate::request::{Request, nanos};
+use crate::request::{Request, is_reset, nanos};
 use crate::state::Note;
 
 /// The key of the clock's note. A timer's key is this plus its id. No log index is as high, and the extension's keys are higher.
@@ -82,6 +82,16 @@ impl Timers {
         Some((*id, self.stored.pending.get(id)?.clone()))
     }
 
+    /// Sets the wall time, even to an earlier one. Timers don't depend on it.
+    pub(crate) fn reset(&mut self, wall: Duration) {
+        self.stored.clock.wall = nanos(wall);
+        self.note_change(0);
+    }
+
+    pub(crate) fn wall(&self) -> (Duration, fn(&[u8]) -> bool) {
+        (Duration::from_nanos(self.stored.clock.wall), is_reset)
+    }
+
     pub(crate) fn moment(&self, index: u64, format: Format) -> Moment {
         let Clock { wall, last_id, .. } = self.stored.clock;
         Moment { index, wall: Duration::from_nanos(wall), next_timer: last_id + 1, format }
@@ -118,6 +128,10 @@ impl Timers {
             next: self.queue.first().map(|(due, _)| Duration::from_nanos(due.saturating_sub(elapsed))),
             due: self.due().take(MAX_DUE).count(),
         })
+    }
+
+    pub(crate) fn is_any_pending(&self) -> bool {
+        !self.queue.is_empty()
     }
 
     pub(crate) fn stored(&self) -> &StoredTimers {

@@ -4,11 +4,11 @@ use core::fmt;
 use core::ops::RangeInclusive;
 use core::task::{Poll, ready};
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use synod_service::internal::{Interrupt, Settings};
+use synod_service::internal::{Condition, Fingerprint, FrozenFingerprint, Interrupt, Settings};
 use synod_service::{App, ApplyError, Frozen, Note, Queries, State, StoreError};
 
 use crate::database::Database;
@@ -16,7 +16,6 @@ use crate::error::Error;
 use crate::readers::Lent;
 use crate::scripts::Scripts;
 use crate::settings::Options;
-use crate::snapshot;
 use crate::transaction::Transaction;
 
 const DEFAULT_CACHE_BYTES: u64 = 1 << 20;
@@ -81,21 +80,36 @@ enum Role<A> {
     Replica {
         app: A,
         database: Option<Database>,
+        condition: Condition,
     },
     /// The state that one typed query reads, on another thread.
     Query(Lent),
+    /// An ordinary database, and how many migrations it has had.
+    File(PathBuf, usize),
 }
 
 impl<A: SqlApp> Sqlite<A> {
     /// Wraps an application. This opens nothing yet.
     pub fn new(app: A) -> Self {
+        Self::with_role(Role::Replica { app, database: None, condition: Condition::default() })
+    }
+
+    /// The state in an ordinary SQLite file, for `synod::backup::create`. That backup becomes the first state of a cluster or a group.
+    ///
+    /// The file must have the tables and columns of [`SCHEMA`](SqlApp::SCHEMA) after this many [migrations](SqlApp::MIGRATIONS), and its rows must
+    /// meet the constraints there. Indexes, views and triggers come from the program. The file is only read, and may be in use.
+    pub fn from_file(file: impl Into<PathBuf>, migrations: usize) -> Self {
+        Self::with_role(Role::File(file.into(), migrations))
+    }
+
+    fn with_role(role: Role<A>) -> Self {
         let options = Options {
             scripts: Scripts { schema: A::SCHEMA, migrations: A::MIGRATIONS },
             cache_bytes: DEFAULT_CACHE_BYTES,
             max_bytes: None,
             max_steps: DEFAULT_MAX_STEPS,
         };
-        Self { options, role: Role::Replica { app, database: None } }
+        Self { options, role }
     }
 
     /// The size of each connection's page cache. The default is 1 MiB, because a node may have thousands of databases.
@@ -131,7 +145,7 @@ impl<A: SqlApp> Sqlite<A> {
     pub fn read(&self) -> Result<&Transaction, Error> {
         match &self.role {
             Role::Query(lent) => lent.tx(),
-            Role::Replica { .. } => self.database()?.read(),
+            _ => self.database()?.read(),
         }
     }
 
@@ -145,7 +159,7 @@ impl<A: SqlApp> Sqlite<A> {
     pub fn reader(&self) -> Result<Transaction, Error> {
         match &self.role {
             Role::Query(lent) => lent.reader(),
-            Role::Replica { .. } => self.database()?.reader(),
+            _ => self.database()?.reader(),
         }
     }
 }
@@ -166,7 +180,7 @@ impl<A> Sqlite<A> {
 
     fn parts(&mut self) -> Result<(&A, &mut Database), Error> {
         match &mut self.role {
-            Role::Replica { app, database: Some(database) } => Ok((app, database)),
+            Role::Replica { app, database: Some(database), .. } => Ok((app, database)),
             _ => Err(not_open()),
         }
     }
@@ -209,6 +223,17 @@ impl<A: SqlApp> App for Sqlite<A> {
 
     fn logged_settings_mut(&mut self) -> Option<&mut dyn Settings<A::Command>> {
         Some(self)
+    }
+
+    fn condition(&self) -> Option<Condition> {
+        let Role::Replica { condition, .. } = &self.role else { return None };
+        Some(condition.clone())
+    }
+
+    fn close_database(&mut self) {
+        if let Role::Replica { database, .. } = &mut self.role {
+            *database = None;
+        }
     }
 
     fn copy_for_query(&self) -> Poll<Option<(Self, Interrupt)>> {
@@ -255,17 +280,34 @@ impl<A: SqlApp> State for Sqlite<A> {
     fn open_in(&mut self, directory: &Path) -> Result<(), StoreError> {
         let failed =
             |error: Error| error.during(format_args!("can't open the database in {}", directory.display()));
-        let Role::Replica { database, .. } = &mut self.role else {
-            return Err(not_open().into_store_error());
+        let Role::Replica { database, condition, .. } = &mut self.role else {
+            return Err(StoreError::Misuse(
+                "a replica needs `Sqlite::new`; give a file to `synod::backup::create`",
+            ));
         };
-        *database =
-            Some(Database::open(directory, self.options).map_err(|it| failed(it).into_store_error())?);
+        let opened = Database::open(directory, self.options, condition.clone());
+        *database = Some(opened.map_err(|it| failed(it).into_store_error())?);
         Ok(())
     }
 
     fn freeze(&self) -> Result<Frozen, StoreError> {
-        let connection = self.database().and_then(Database::freeze).map_err(Error::into_store_error)?;
-        Ok(Box::new(move |out| snapshot::write(&connection, out)))
+        if let Role::File(file, migrations) = &self.role {
+            let (file, migrations, options) = (file.clone(), *migrations, self.options);
+            return Ok(Box::new(move |out| Database::write_imported(&file, migrations, options, out)));
+        }
+        let frozen = self.database().and_then(Database::freeze).map_err(Error::into_store_error)?;
+        Ok(Box::new(move |out| frozen.write(out)))
+    }
+
+    fn is_canonical(&self) -> bool {
+        true
+    }
+
+    fn freeze_fingerprint(&self) -> Result<FrozenFingerprint, StoreError> {
+        let frozen = self.database().and_then(Database::freeze).map_err(Error::into_store_error)?;
+        Ok(Box::new(move || {
+            Ok(Fingerprint::of_bytes(Box::new(move |out| frozen.write_for_comparison(out)))?)
+        }))
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {

@@ -1,6 +1,7 @@
 //! The database of one replica: its transactions and its own tables. Nothing here depends on the application's types.
 
 mod commands;
+mod import;
 
 use core::ops::RangeInclusive;
 use core::task::{Poll, ready};
@@ -12,9 +13,12 @@ use std::time::SystemTime;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
 use synod_service::Note;
+use synod_service::internal::Condition;
 
+use crate::damage::Monitor;
 use crate::error::Error;
-use crate::growth::{self, PAGE_BYTES, Room};
+use crate::frozen::FrozenDatabase;
+use crate::growth::{self, PAGE_BYTES};
 use crate::guard::Guard;
 use crate::readers::{Lent, Pool, Source, set_cache};
 use crate::schema::{self, Drops, Schema};
@@ -63,20 +67,14 @@ pub(crate) struct Database {
     has_lost_commands: bool,
     is_restoring: bool,
     has_math: core::cell::Cell<bool>,
+    monitor: Monitor,
     _temporary_files: Option<TemporaryFiles>,
 }
 
 impl Database {
-    pub(crate) fn open(directory: &Path, options: Options) -> Result<Self, Error> {
+    pub(crate) fn open(directory: &Path, options: Options, condition: Condition) -> Result<Self, Error> {
         // Try all migrations in memory, so that a mistake stops the first upgraded node, and not the first command that needs the migration.
-        let rehearse = |drops| {
-            let mut trial = Self::new(Connection::open_in_memory()?, PathBuf::new(), options)?;
-            trial.create()?;
-            trial.begin()?;
-            let mut migrations = (1..).zip(options.scripts.migrations);
-            migrations.try_for_each(|(version, sql)| schema::run(&trial.tx, version, sql, drops))
-        };
-        rehearse(Drops::CheckLater).or_else(|error| rehearse(Drops::Cascade).or(Err(error)))?;
+        Self::rehearse(&Connection::open_in_memory, options.scripts.migrations.len(), options)?;
 
         std::fs::create_dir_all(directory)?;
         let directory = std::path::absolute(directory)?;
@@ -84,7 +82,7 @@ impl Database {
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
             | OpenFlags::SQLITE_OPEN_CREATE
             | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        let this = Self::new(Connection::open_with_flags(&path, flags)?, path, options)?;
+        let this = Self::new(Connection::open_with_flags(&path, flags)?, path, options, condition)?;
         let mut this = Self { _temporary_files: temporary_files, ..this };
         let is_empty = this.check_format()?;
         let connection = &this.tx.connection;
@@ -97,6 +95,7 @@ impl Database {
             this.create()?;
         }
         this.load()?;
+        this.monitor.look_for_writers(&this.tx.connection)?;
         match &this.schema.mismatch {
             // Refuse edited SQL, but open a database that is newer than this program. The replica stalls, but can still store the log and vote.
             Some(mismatch) if this.tx.version <= options.scripts.migrations.len() => Err(mismatch.clone()),
@@ -110,7 +109,7 @@ impl Database {
 
     /// The connection that commands use, for a short query between two batches.
     pub(crate) fn read(&self) -> Result<&Transaction, Error> {
-        self.check_usable()?;
+        self.check_readable()?;
         self.set_math(true)?;
         self.tx.guard.reset(SystemTime::now(), Some(self.options.max_steps));
         Ok(&self.tx)
@@ -118,21 +117,23 @@ impl Database {
 
     /// A read transaction of the application on a connection of its own.
     pub(crate) fn reader(&self) -> Result<Transaction, Error> {
-        self.check_usable()?;
+        self.check_readable()?;
         self.committed()?.reader()
     }
 
     /// The same, on a connection that is reused. It is pending until all earlier ones are returned, if the write-ahead log needs that.
     pub(crate) fn lend(&self) -> Poll<Result<Lent, Error>> {
-        self.check_usable()?;
+        self.check_readable()?;
         let source = self.committed()?;
         ready!(self.readers.pause(source, || self.truncate_log()))?;
         Poll::Ready(self.readers.lend(source))
     }
 
-    /// A connection that keeps seeing the last commit.
-    pub(crate) fn freeze(&self) -> Result<Connection, Error> {
-        self.committed()?.freeze()
+    /// The last commit, on a connection of its own.
+    pub(crate) fn freeze(&self) -> Result<FrozenDatabase, Error> {
+        let witness = self.monitor.witness();
+        let connection = self.committed()?.freeze().inspect_err(|error| witness.note(error))?;
+        Ok(FrozenDatabase { connection, witness })
     }
 
     /// For which free space on the disk the settings in the log are those that this replica would set. `None` if they never are.
@@ -208,15 +209,38 @@ impl Database {
         Ok(())
     }
 
-    fn new(connection: Connection, path: PathBuf, options: Options) -> Result<Self, Error> {
+    /// Runs the schema and this many migrations in a throwaway database, and leaves its transaction open.
+    fn rehearse(
+        open: &dyn Fn() -> rusqlite::Result<Connection>,
+        migrations: usize,
+        options: Options,
+    ) -> Result<Self, Error> {
+        let attempt = |drops| {
+            let mut trial = Self::new(open()?, PathBuf::new(), options, Condition::default())?;
+            trial.create()?;
+            trial.begin()?;
+            let mut scripts = (1..=migrations).zip(options.scripts.migrations);
+            scripts.try_for_each(|(version, sql)| schema::run(&trial.tx, version, sql, drops))?;
+            trial.load_schema().and_then(|()| trial.check_merges()).map(|()| trial)
+        };
+        attempt(Drops::CheckLater).or_else(|error| attempt(Drops::Cascade).or(Err(error)))
+    }
+
+    fn new(
+        connection: Connection,
+        path: PathBuf,
+        options: Options,
+        condition: Condition,
+    ) -> Result<Self, Error> {
         connection.set_prepared_statement_cache_capacity(CACHED_STATEMENTS);
         connection.busy_timeout(BUSY_TIMEOUT)?;
-        let guard = Guard::install(&connection)?;
+        let monitor = Monitor::new(condition);
+        let guard = Guard::install(&connection, monitor.witness())?;
         functions::install(&connection, &guard)?;
         let mut this = Self {
             readers: Pool::default(),
-            tx: Transaction { connection, guard, version: 0, is_writable: false },
-            source: Source { path, cache_bytes: options.cache_bytes },
+            tx: Transaction::new(connection, guard, 0),
+            source: Source { path, cache_bytes: options.cache_bytes, witness: monitor.witness() },
             options,
             schema: Schema::default(),
             limits: None,
@@ -226,6 +250,7 @@ impl Database {
             has_lost_commands: false,
             is_restoring: false,
             has_math: false.into(),
+            monitor,
             _temporary_files: None,
         };
         this.set_math(true)?;
@@ -303,7 +328,8 @@ impl Database {
         self.has_new_scripts = !settings::missing_scripts(connection, scripts, self.tx.version)?.is_empty();
         self.tx.guard.lock().has_external_content = self.schema.has_external_content;
         growth::remove_triggers(connection)?;
-        if self.limits.is_some_and(|it| it.room != Room::default()) {
+        self.tx.has_recursion = self.schema.has_recursion;
+        if self.limits.is_some_and(|it| it.room.counts_all()) {
             growth::add_triggers(connection)?;
         }
         self.clear_caches()
@@ -327,6 +353,10 @@ impl Database {
         self.schema.mismatch.clone().map_or(Ok(()), Err)
     }
 
+    fn check_readable(&self) -> Result<(), Error> {
+        self.check_usable().and_then(|()| self.monitor.look_for_writers(&self.tx.connection))
+    }
+
     /// Where other connections find all applied commands.
     fn committed(&self) -> Result<&Source, Error> {
         if self.has_lost_commands || !self.tx.connection.is_autocommit() {
@@ -338,6 +368,7 @@ impl Database {
     fn begin(&self) -> Result<(), Error> {
         if self.tx.connection.is_autocommit() {
             self.tx.own("/*synod*/ BEGIN IMMEDIATE", [])?;
+            self.monitor.look_for_writers(&self.tx.connection)?;
         }
         Ok(())
     }
@@ -376,6 +407,7 @@ impl Database {
 
     /// Ends the transaction after a local error, so that a stalled replica doesn't hold the write lock, or the space that was missing.
     fn abandon(&mut self, error: Error) -> Error {
+        self.monitor.witness().note(&error);
         let rolled_back =
             self.rollback().and_then(|()| if error.is_full() { self.truncate_log() } else { Ok(()) });
         self.has_lost_commands = true;

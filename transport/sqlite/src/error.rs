@@ -46,6 +46,11 @@ impl Error {
         self.code == Some(ffi::SQLITE_FULL)
     }
 
+    /// Whether the file is damaged. The extended codes aren't proof of that, because the application's SQL can cause them on all replicas.
+    pub(crate) fn is_damage(&self) -> bool {
+        matches!(self.code, Some(ffi::SQLITE_CORRUPT | ffi::SQLITE_NOTADB))
+    }
+
     /// Takes a damaged full-text index for the application's mistake. It can make one only by changing the content without the index.
     pub(crate) fn with_external_content(self) -> Self {
         match self.code {

@@ -2,7 +2,9 @@
 //!
 //! The pages of equal replicas differ, because a restore packs them. So the size of a file must not decide about a command. Instead, temporary
 //! triggers add up the rows that it writes, which are the same everywhere. The leader corrects the drift of that estimate through the
-//! [settings](crate::settings). A database without a limit has no triggers.
+//! [settings](crate::settings). Triggers slow a database down. So it has them only with a limit or a tight disk.
+//!
+//! They can't stop a recursion without end, because SQLite collects its rows in a temporary file before the first trigger runs. Steps do that.
 
 use core::fmt::Write as _;
 
@@ -18,10 +20,12 @@ pub(crate) const FUNCTION: &str = "_synod_grow";
 const ENTRY_BYTES: usize = 12;
 /// What a row of a virtual table counts. Such a table can't have triggers, so only the number of its rows is known.
 const VIRTUAL_ROW_BYTES: i64 = 256;
+/// What one step of a recursion is assumed to write. That is a row of about 200 bytes in each round.
+const BYTES_PER_STEP: u64 = 16;
 /// SQLite limits the depth of an expression, so a sum has at most this many terms.
 const TERMS: usize = 100;
 /// A changed page goes to the write-ahead log and to the journal of its savepoint. The third copy is a margin for the other replicas.
-const COPIES: u64 = 3;
+pub(crate) const COPIES: u64 = 3;
 
 /// What the commands may add and change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
@@ -30,6 +34,15 @@ pub(crate) struct Room {
     pub(crate) ceiling: Option<(u64, i64)>,
     /// The free bytes of the leader's disk, if changing the whole database would need more.
     pub(crate) free_bytes: Option<u64>,
+    /// How many bytes a recursion may write, so that it fits on the leader's disk. `None` if that disk's size is unknown.
+    pub(crate) max_growth: Option<u64>,
+}
+
+impl Room {
+    /// Whether the rows of every statement must be counted.
+    pub(crate) fn counts_all(self) -> bool {
+        self.ceiling.is_some() || self.free_bytes.is_some()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -47,6 +60,11 @@ pub(crate) struct Growth {
 impl Growth {
     pub(crate) fn continue_from(&mut self, total: i64, room: Option<Room>) {
         (self.total, self.room) = (total, room.unwrap_or_default());
+    }
+
+    /// How many steps a command with a recursion may take.
+    pub(crate) fn recursive_steps(&self) -> Option<u64> {
+        self.room.max_growth.map(|bytes| bytes / BYTES_PER_STEP)
     }
 
     pub(crate) fn begin_command(&mut self) {
@@ -73,11 +91,7 @@ impl Growth {
     /// Counts a row that was inserted or deleted, if its table is one of those behind a virtual table that have a row for each of its own.
     pub(crate) fn add_if_virtual(&mut self, table: &str, sign: i64) -> Result<(), Error> {
         let is_behind = || ["_content", "_docsize", "_rowid"].iter().any(|it| table.ends_with(it));
-        if self.room != Room::default() && is_behind() {
-            self.add(sign * VIRTUAL_ROW_BYTES, 1)
-        } else {
-            Ok(())
-        }
+        if self.room.counts_all() && is_behind() { self.add(sign * VIRTUAL_ROW_BYTES, 1) } else { Ok(()) }
     }
 
     /// Accepts the current command, unless it adds more than fits.

@@ -4,9 +4,10 @@ use core::time::Duration;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rusqlite::hooks::{Action, AuthAction, AuthContext, Authorization};
+use rusqlite::hooks::{Action, AuthAction, AuthContext, Authorization, TransactionOperation};
 use rusqlite::{Connection, Statement, StatementStatus};
 
+use crate::damage::Witness;
 use crate::error::Error;
 use crate::growth::Growth;
 use crate::work::{TICK, Work};
@@ -49,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) growth: Growth,
     /// Whether the application keeps a full-text index in step with its content itself.
     pub(crate) has_external_content: bool,
+    witness: Witness,
 }
 
 impl Shared {
@@ -94,12 +96,12 @@ impl Shared {
 }
 
 impl Guard {
-    pub(crate) fn install(connection: &Connection) -> Result<Self, Error> {
-        let this = Self::default();
+    pub(crate) fn install(connection: &Connection, witness: Witness) -> Result<Self, Error> {
+        let this = Self(Arc::new(Mutex::new(Shared { witness, ..Shared::default() })));
         let guard = this.clone();
         connection.authorizer(Some(move |context: AuthContext<'_>| {
             let mut shared = guard.lock();
-            if shared.author == Author::Rebuild && is_about_foreign_keys(context.action) {
+            if is_redundant(shared.author, context.action) {
                 return Authorization::Ignore;
             }
             let Err(why) = authorize(shared.author, context.action) else { return Authorization::Allow };
@@ -145,6 +147,14 @@ impl Guard {
         }
     }
 
+    /// Limits the steps of the current command to those whose rows fit on the disk.
+    pub(crate) fn expect_recursion(&self) {
+        let mut shared = self.lock();
+        if let Some(steps) = shared.growth.recursive_steps() {
+            shared.work.fit_disk(steps);
+        }
+    }
+
     /// Counts a row that the application has written.
     pub(crate) fn grow(&self, bytes: i64, pages: i64) -> Result<(), Error> {
         let mut shared = self.lock();
@@ -179,6 +189,7 @@ impl Guard {
         let _restore = Restore(self, core::mem::replace(&mut self.lock().author, author));
         run().map_err(|error| {
             let mut shared = self.lock();
+            shared.witness.note(&error);
             let denial = shared.denial.take();
             if shared.is_stopped {
                 return shared.failure.clone().unwrap_or(error);
@@ -209,12 +220,21 @@ impl Drop for Restore<'_> {
     }
 }
 
-/// The pragmas that SQLite's manual and the generators of migrations put around the rebuilding of a table.
-fn is_about_foreign_keys(action: AuthAction<'_>) -> bool {
-    let AuthAction::Pragma { pragma_name, .. } = action else { return false };
-    ["foreign_keys", "defer_foreign_keys", "foreign_key_check"]
-        .iter()
-        .any(|it| it.eq_ignore_ascii_case(pragma_name))
+/// Whether this is one of the statements that SQLite's manual, dumps and the generators of migrations put around a script. A script is atomic anyway,
+/// and runs with foreign keys unless it rebuilds a table.
+fn is_redundant(author: Author, action: AuthAction<'_>) -> bool {
+    let is_among = |words: &[&str], word: &str| words.iter().any(|it| it.eq_ignore_ascii_case(word));
+    match (author, action) {
+        (Author::Synod | Author::Application, _) => false,
+        (_, AuthAction::Transaction { operation }) => operation != TransactionOperation::Rollback,
+        (Author::Rebuild, AuthAction::Pragma { pragma_name, .. }) => {
+            is_among(&["foreign_keys", "defer_foreign_keys", "foreign_key_check"], pragma_name)
+        }
+        (_, AuthAction::Pragma { pragma_name, pragma_value: Some(value) }) => {
+            is_among(&["foreign_keys"], pragma_name) && is_among(&["on", "true", "yes", "1"], value)
+        }
+        _ => false,
+    }
 }
 
 fn authorize(author: Author, action: AuthAction<'_>) -> Result<(), String> {
@@ -260,6 +280,9 @@ fn authorize(author: Author, action: AuthAction<'_>) -> Result<(), String> {
             return Err(format!("only virtual tables of {} are supported", MODULES.join(", ")));
         }
         A::Attach { .. } | A::Detach { .. } => return Err("attached databases aren't replicated".to_owned()),
+        A::CreateTempTable { .. } | A::CreateTempView { .. } | A::CreateTempTrigger { .. } => {
+            return Err("a temporary table, view or trigger isn't replicated".to_owned());
+        }
         other => return Err(format!("{other:?} isn't replicated")),
     };
     let starts_with =

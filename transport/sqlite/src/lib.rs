@@ -1,8 +1,11 @@
 #![doc = include_str!("../README.md")]
 
 mod app;
+mod damage;
 mod database;
 mod error;
+mod export;
+mod frozen;
 mod functions;
 mod growth;
 mod guard;
@@ -22,5 +25,6 @@ mod work;
 
 pub use app::{Context, SqlApp, Sqlite};
 pub use error::Error;
+pub use export::export;
 pub use rusqlite;
 pub use transaction::Transaction;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use rusqlite::{Connection, OpenFlags};
 
+use crate::damage::Witness;
 use crate::error::Error;
 use crate::guard::Guard;
 use crate::math;
@@ -18,6 +19,7 @@ const PAUSE_BYTES: u64 = 32 << 20;
 pub(crate) struct Source {
     pub(crate) path: PathBuf,
     pub(crate) cache_bytes: u64,
+    pub(crate) witness: Witness,
 }
 
 impl Source {
@@ -31,8 +33,8 @@ impl Source {
     /// The same, for the application's SQL.
     pub(crate) fn reader(&self) -> Result<Transaction, Error> {
         let connection = open(&self.path, self.cache_bytes)?;
-        let (guard, version) = (Guard::install(&connection)?, begin(&connection)?);
-        Ok(Transaction { connection, guard, version, is_writable: false })
+        let (guard, version) = (Guard::install(&connection, self.witness.clone())?, begin(&connection)?);
+        Ok(Transaction::new(connection, guard, version))
     }
 }
 
@@ -84,7 +86,10 @@ impl Pool {
     pub(crate) fn lend(&self, source: &Source) -> Result<Lent, Error> {
         let idle = lock(&self.0).readers.pop();
         let tx = match idle {
-            Some(tx) => Transaction { version: begin(&tx.connection)?, ..tx },
+            Some(mut tx) => {
+                tx.version = begin(&tx.connection)?;
+                tx
+            }
             None => source.reader()?,
         };
         lock(&self.0).lent += 1;

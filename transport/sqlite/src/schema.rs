@@ -30,6 +30,10 @@ pub(crate) struct Schema {
     pub(crate) has_virtual_tables: bool,
     /// Whether a full-text index has the option `content`.
     pub(crate) has_external_content: bool,
+    /// The quoted names of the tables with the options of full-text indexes.
+    pub(crate) full_text_configs: Vec<String>,
+    /// Whether a view or a trigger may be recursive.
+    pub(crate) has_recursion: bool,
 }
 
 impl Schema {
@@ -54,10 +58,24 @@ impl Schema {
             others.iter().any(|it| it.definition.to_ascii_uppercase().contains("AUTOINCREMENT"));
         let has_virtual_tables = !virtuals.is_empty();
         let has_external_content = virtuals.iter().any(|it| syntax::has_external_content(&it.definition));
-        Ok((
-            Self { mismatch, has_sequences, has_virtual_tables, has_external_content },
-            run.len().saturating_sub(1),
-        ))
+        let full_text = virtuals.iter().filter(|it| syntax::module_of(&it.definition).contains("fts5"));
+        let configs = full_text
+            .map(|it| format!("{}_config", it.name))
+            .filter(|name| others.iter().any(|it| it.name == *name));
+        let full_text_configs = configs.map(|name| quote(&name)).collect();
+        let mut select =
+            connection.prepare("SELECT sql FROM sqlite_schema WHERE type IN ('view', 'trigger')")?;
+        let definitions: Vec<String> = select.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?;
+        let has_recursion = definitions.iter().any(|sql| syntax::may_recurse(sql));
+        let this = Self {
+            mismatch,
+            has_sequences,
+            has_virtual_tables,
+            has_external_content,
+            full_text_configs,
+            has_recursion,
+        };
+        Ok((this, run.len().saturating_sub(1)))
     }
 }
 
@@ -102,10 +120,10 @@ fn without_foreign_keys(
     run: impl FnOnce() -> Result<(), Error>,
 ) -> Result<(), Error> {
     // SQLite lets a schema have foreign keys that refer to nothing. Only new ones are this script's fault.
-    let mut excused = Vec::new();
-    for table in Table::ordinary(connection)? {
-        match check_definition(connection, &table) {
-            Err(error) if !error.is_local() => excused.push(table),
+    let (earlier, mut excused) = (Table::ordinary(connection)?, Vec::new());
+    for table in &earlier {
+        match check_definition(connection, table, &[]) {
+            Err(error) if !error.is_local() => excused.push(table.clone()),
             checked => checked?,
         }
     }
@@ -114,9 +132,8 @@ fn without_foreign_keys(
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
     outcome?;
     for child in Table::ordinary(connection)?.iter().filter(|it| !excused.contains(it)) {
-        check_definition(connection, child)?;
-        let sql = "SELECT min(parent) FROM pragma_foreign_key_check(?)";
-        if let Some(parent) = connection.query_row(sql, [child], |row| row.get::<_, Option<String>>(0))? {
+        check_definition(connection, child, &earlier)?;
+        if let Some(parent) = missing_parent(connection, child)? {
             return Err(Error::refused(format!(
                 "FOREIGN KEY constraint failed: rows of {child} would refer to missing rows of {parent}. A script that drops a table runs \
                  without foreign key actions, so it must keep those rows, or delete the references itself"
@@ -126,11 +143,19 @@ fn without_foreign_keys(
     Ok(())
 }
 
-/// Fails unless each foreign key of this table names a key of its parent.
-fn check_definition(connection: &Connection, child: &str) -> Result<(), Error> {
+/// A table that lacks a row to which this one refers.
+pub(crate) fn missing_parent(connection: &Connection, child: &str) -> Result<Option<String>, Error> {
+    Ok(connection
+        .query_row("SELECT min(parent) FROM pragma_foreign_key_check(?)", [child], |row| row.get(0))?)
+}
+
+/// Fails unless each foreign key of this table names a key of its parent. A script may drop one of the `earlier` tables for good.
+fn check_definition(connection: &Connection, child: &str, earlier: &[String]) -> Result<(), Error> {
     connection.prepare(&format!("PRAGMA foreign_key_check({})", quote(child)))?;
-    let sql = "SELECT min(\"table\") FROM pragma_foreign_key_list(?) WHERE \"table\" COLLATE NOCASE NOT IN (SELECT name FROM sqlite_schema)";
-    match connection.query_row(sql, [child], |row| row.get::<_, Option<String>>(0))? {
+    let sql = "SELECT \"table\" FROM pragma_foreign_key_list(?) WHERE \"table\" COLLATE NOCASE NOT IN (SELECT name FROM sqlite_schema)";
+    let missing: Vec<String> =
+        connection.prepare(sql)?.query_map([child], |row| row.get(0))?.collect::<Result<_, _>>()?;
+    match missing.into_iter().filter(|name| !earlier.iter().any(|it| it.eq_ignore_ascii_case(name))).min() {
         Some(parent) => Err(Error::refused(format!(
             "{child} would refer to the missing table {parent}. To rebuild a table, create the new one under another name, and rename it last"
         ))),

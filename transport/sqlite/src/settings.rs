@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::functions::mix;
-use crate::growth::{PAGE_BYTES, Room};
+use crate::growth::{COPIES, PAGE_BYTES, Room};
 use crate::scripts::{Scripts, edited};
 
 const FORMAT: u8 = 1;
@@ -27,6 +27,9 @@ const SCRIPT_BYTES: usize = 256 << 10;
 const DRIFT_DIVISOR: u64 = 16;
 /// The room that stays free below the limit, because a row can split pages in several trees.
 const SPARE_BYTES: u64 = 4 * PAGE_BYTES;
+
+/// A recursion may always write this much, which takes a million steps.
+const MIN_GROWTH: u64 = 16_000_000;
 
 /// `PRAGMA user_version` of a database with settings. Release 2078c7b4 refuses it.
 pub(crate) const DATABASE_FORMAT: i32 = 2;
@@ -80,10 +83,11 @@ impl Limits {
             let room = max_bytes.saturating_sub(size.used_bytes + SPARE_BYTES);
             (max_bytes, size.growth.saturating_add_unsigned(room))
         };
+        let max_growth = (free_bytes < u64::MAX).then(|| (free_bytes / COPIES).max(MIN_GROWTH));
         let free_bytes = Some(free_bytes).filter(|free| *free < size.rewrite_bytes());
         Self {
             max_steps: options.max_steps,
-            room: Room { ceiling: options.max_bytes.map(ceiling), free_bytes },
+            room: Room { ceiling: options.max_bytes.map(ceiling), free_bytes, max_growth },
         }
     }
 
@@ -97,10 +101,16 @@ impl Limits {
             }
             (ceiling, wanted) => ceiling == wanted,
         };
-        (is_close && self.max_steps == wanted.max_steps).then(|| match self.room.free_bytes {
-            Some(free) => free / 4 * 3..=free.min(size.rewrite_bytes()).saturating_mul(2),
-            None => size.rewrite_bytes()..=u64::MAX,
-        })
+        let (least, most) = match self.room.free_bytes {
+            Some(free) => (free / 4 * 3, free.min(size.rewrite_bytes()).saturating_mul(2)),
+            None => (size.rewrite_bytes(), u64::MAX),
+        };
+        let (least_for_growth, most_for_growth) = match self.room.max_growth {
+            Some(bytes) => (if bytes > MIN_GROWTH { bytes * 2 } else { 0 }, bytes.saturating_mul(COPIES * 2)),
+            None => (u64::MAX, u64::MAX),
+        };
+        (is_close && self.max_steps == wanted.max_steps)
+            .then(|| least.max(least_for_growth)..=most.min(most_for_growth))
     }
 }
 

@@ -43,9 +43,8 @@ const SEQUENCES: &str = "sqlite_sequence";
 /// Writes the dump. An error of `out` keeps its `ErrorKind`, by which a node recognises a full disk.
 pub(crate) fn write(connection: &Connection, out: &mut dyn Write) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
-    let tables = Table::list(connection).map_err(io::Error::other)?;
-    let is_new =
-        tables.iter().any(|it| it.is_virtual) || settings::exist(connection).map_err(io::Error::other)?;
+    let tables = Table::list(connection).map_err(failed)?;
+    let is_new = tables.iter().any(|it| it.is_virtual) || settings::exist(connection).map_err(failed)?;
     let [old, new] = VERSIONS;
     out.write_all(MAGIC)?;
     out.write_all(&[if is_new { new } else { old }])?;
@@ -57,7 +56,7 @@ pub(crate) fn write(connection: &Connection, out: &mut dyn Write) -> io::Result<
     }
     write_rows(connection, SEQUENCES, &mut out)?;
     let others = "SELECT sql FROM sqlite_schema WHERE type != 'table' AND sql IS NOT NULL ORDER BY rowid";
-    for definition in strings(connection, others).map_err(io::Error::other)? {
+    for definition in strings(connection, others).map_err(failed)? {
         write_bytes(&mut out, DEFINITION, definition.as_bytes())?;
     }
     out.write_all(&[END])?;
@@ -114,19 +113,24 @@ fn define(connection: &Connection, sql: &str) -> Result<(), Error> {
     Ok(())
 }
 
+/// Wraps an error of the database, so that the caller of `write` can tell it from one of `out`.
+fn failed(error: impl Into<Error>) -> io::Error {
+    io::Error::other(error.into())
+}
+
 fn strings(connection: &Connection, sql: &str) -> rusqlite::Result<Vec<String>> {
     connection.prepare(sql)?.query_map([], |row| row.get(0))?.collect()
 }
 
 fn write_rows(connection: &Connection, table: &str, out: &mut impl Write) -> io::Result<()> {
     write_bytes(out, TABLE, table.as_bytes())?;
-    let select = Table::describe(connection, table).map_err(io::Error::other)?.select;
-    let mut select = connection.prepare(&select).map_err(io::Error::other)?;
+    let select = Table::describe(connection, table).map_err(failed)?.select;
+    let mut select = connection.prepare(&select).map_err(failed)?;
     let (columns, mut rows) = (select.column_count(), select.raw_query());
-    while let Some(row) = rows.next().map_err(io::Error::other)? {
+    while let Some(row) = rows.next().map_err(failed)? {
         out.write_all(&[ROW])?;
         for at in 0..columns {
-            write_value(out, row.get_ref(at).map_err(io::Error::other)?)?;
+            write_value(out, row.get_ref(at).map_err(failed)?)?;
         }
     }
     Ok(())

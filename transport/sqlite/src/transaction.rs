@@ -6,7 +6,7 @@ use rusqlite::{Connection, Params, Row, Statement};
 
 use crate::error::Error;
 use crate::guard::{Author, Guard};
-use crate::syntax::check_statement;
+use crate::syntax::{check_statement, may_insert, may_recurse};
 
 /// The prefix of our own cached statements. They were prepared without restrictions, so the application must not get them from the cache.
 pub(crate) const OWN: &str = "/*synod*/";
@@ -22,9 +22,15 @@ pub struct Transaction {
     /// How many migrations the database has.
     pub(crate) version: usize,
     pub(crate) is_writable: bool,
+    /// Whether a view or a trigger may be recursive, which the text of a statement doesn't show.
+    pub(crate) has_recursion: bool,
 }
 
 impl Transaction {
+    pub(crate) fn new(connection: Connection, guard: Guard, version: usize) -> Self {
+        Self { connection, guard, version, is_writable: false, has_recursion: false }
+    }
+
     /// Runs a statement, and returns how many rows it has inserted, updated or deleted.
     ///
     /// # Errors
@@ -118,6 +124,9 @@ impl Transaction {
         run: impl FnOnce(&mut Statement<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         self.check(sql)?;
+        if self.is_writable {
+            self.look_for_recursion(sql);
+        }
         self.guard.run(Author::Application, || {
             let mut statement = self.connection.prepare_cached(sql)?;
             if !self.is_writable && !statement.readonly() {
@@ -125,6 +134,12 @@ impl Transaction {
             }
             self.guard.count(&mut statement, run)
         })
+    }
+
+    pub(crate) fn look_for_recursion(&self, sql: &str) {
+        if may_recurse(sql) || (self.has_recursion && may_insert(sql)) {
+            self.guard.expect_recursion();
+        }
     }
 
     fn check(&self, sql: &str) -> Result<(), Error> {

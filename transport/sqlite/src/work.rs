@@ -15,6 +15,8 @@ const SLACK: u64 = 1_000_000;
 #[derive(Debug, Default)]
 pub(crate) struct Work {
     limit: Option<u64>,
+    /// Whether the room on the disk has lowered the limit.
+    is_for_disk: bool,
     /// The exact count of the statements that have ended.
     done: u64,
     /// The handler's count.
@@ -24,6 +26,13 @@ pub(crate) struct Work {
 impl Work {
     pub(crate) fn up_to(limit: Option<u64>) -> Self {
         Self { limit, ..Self::default() }
+    }
+
+    /// Lowers the limit, so that a recursion can't fill the disk.
+    pub(crate) fn fit_disk(&mut self, steps: u64) {
+        if self.limit.is_some_and(|limit| steps < limit) {
+            (self.limit, self.is_for_disk) = (Some(steps), true);
+        }
     }
 
     /// Counts a call of the progress handler.
@@ -43,6 +52,9 @@ impl Work {
 
     fn check(&self, count: u64) -> Result<(), Error> {
         match self.limit.filter(|limit| count > *limit) {
+            Some(limit) if self.is_for_disk => Err(Error::refused(format!(
+                "the disk has too little room for a recursion of more than {limit} steps; end it, split it up, or free space"
+            ))),
             Some(limit) => Err(Error::refused(format!(
                 "the SQL takes more than {limit} steps; end its recursion, split it up, or raise `Sqlite::with_max_steps`"
             ))),

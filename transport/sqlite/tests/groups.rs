@@ -14,7 +14,7 @@ use crate::nodes::{Hosts, set_timeouts};
 use crate::support::{Schema, Script, Scripts, app, rows, schema, script};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-const GROUPS: [Option<&str>; 2] = [None, Some("other")];
+pub(crate) const GROUPS: [Option<&str>; 2] = [None, Some("other")];
 const POSTS: &str = "CREATE TABLE posts (id INTEGER PRIMARY KEY, text);
     CREATE TABLE comments (post REFERENCES posts ON DELETE CASCADE)";
 const REBUILD: &str =
@@ -26,13 +26,13 @@ const CYCLE: &str =
 schema!(Failing, POSTS, "ALTER TABLE posts ADD created DEFAULT CURRENT_TIMESTAMP", REBUILD);
 schema!(Corrected, POSTS, "ALTER TABLE posts ADD created", REBUILD);
 
-type Db<S> = Sqlite<Scripts<S>>;
+pub(crate) type Db<S> = Sqlite<Scripts<S>>;
 
 /// How many endless queries are running.
 static ENDLESS: AtomicUsize = AtomicUsize::new(0);
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Select(String);
+pub(crate) struct Select(pub(crate) String);
 
 impl<S: Schema> Query<Db<S>> for Select {
     const NAME: &str = "select";
@@ -50,12 +50,12 @@ fn hosts() -> Hosts {
     Hosts::on_disk(&MemoryNetwork::new(), |it| set_timeouts(it, 500, 25))
 }
 
-async fn start<S: Schema>(hosts: &Hosts, at: usize) -> Node<Replica<Db<S>>> {
+pub(crate) async fn start<S: Schema>(hosts: &Hosts, at: usize) -> Node<Replica<Db<S>>> {
     let new = || app::<S>().with_max_bytes(1_000_000).with_max_steps(100_000);
     hosts.builder(at, new()).group_kind("sql", new).start(hosts.entry(at)).await.unwrap()
 }
 
-async fn open(hosts: &Hosts, group: Option<&str>) -> Client<Db<Failing>> {
+pub(crate) async fn open<S: Schema>(hosts: &Hosts, group: Option<&str>) -> Client<Db<S>> {
     let remote = hosts.remote(4);
     let Some(name) = group else { return remote.client().with_timeout(PATIENCE) };
     let groups = remote.groups().with_timeout(PATIENCE);
@@ -63,12 +63,12 @@ async fn open(hosts: &Hosts, group: Option<&str>) -> Client<Db<Failing>> {
     groups.open(name).await.unwrap().with_timeout(PATIENCE)
 }
 
-async fn until(holds: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(holds: impl AsyncFnMut() -> bool) {
     Wait::within(PATIENCE).every(Duration::from_millis(5)).until_async(holds).await;
 }
 
 /// Waits until a node's database of the group has these texts.
-async fn has_posts(hosts: &Hosts, at: usize, group: Option<&str>, texts: &str) {
+pub(crate) async fn has_posts(hosts: &Hosts, at: usize, group: Option<&str>, texts: &str) {
     let has = |directory: std::fs::DirEntry| {
         let sql = "SELECT group_concat(text) FROM posts";
         let found = Connection::open(directory.path().join("state.sqlite"))
@@ -78,7 +78,7 @@ async fn has_posts(hosts: &Hosts, at: usize, group: Option<&str>, texts: &str) {
     until(async || hosts.path(format!("{at}/replica-state")).read_dir().unwrap().flatten().any(has)).await;
 }
 
-fn post(version: usize, text: &str) -> Script {
+pub(crate) fn post(version: usize, text: &str) -> Script {
     Script { version, ..script(&[&format!("INSERT INTO posts (text) VALUES ('{text}')")]) }
 }
 
@@ -88,7 +88,7 @@ async fn a_failed_migration_is_corrected_node_by_node() {
     for group in GROUPS {
         let hosts = hosts();
         let old = [start::<Failing>(&hosts, 0).await, start(&hosts, 1).await, start(&hosts, 2).await];
-        let client = open(&hosts, group).await;
+        let client = open::<Failing>(&hosts, group).await;
         client.call(&post(0, "first")).await.unwrap();
         client.call(&script(&["INSERT INTO comments VALUES (1)"])).await.unwrap();
         let refusal = client.call(&post(1, "refused")).await.unwrap_err();
@@ -129,7 +129,7 @@ async fn commands_beyond_a_limit_are_refused_and_the_rest_works() {
     for group in GROUPS {
         let hosts = hosts();
         let nodes = [start::<Failing>(&hosts, 0).await, start(&hosts, 1).await, start(&hosts, 2).await];
-        let (client, mut rows) = (open(&hosts, group).await, 0);
+        let (client, mut rows) = (open::<Failing>(&hosts, group).await, 0);
         let large = script(&["INSERT INTO posts (text) VALUES (zeroblob(100000))"]);
         let refusal = loop {
             match client.call(&large).await {
@@ -159,7 +159,7 @@ async fn an_endless_query_holds_up_nothing_and_ends_with_its_caller() {
     let hosts = hosts();
     let _node = start::<Failing>(&hosts, 0).await;
     for group in GROUPS {
-        let (client, cycle) = (open(&hosts, group).await, Select(CYCLE.into()));
+        let (client, cycle) = (open::<Failing>(&hosts, group).await, Select(CYCLE.into()));
         let others = async {
             until(async || ENDLESS.load(SeqCst) == 1).await;
             client.call(&post(0, "written")).await.unwrap();

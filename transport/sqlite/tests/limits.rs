@@ -108,3 +108,29 @@ fn on_a_full_disk_a_large_deletion_is_refused_with_advice() {
     assert_eq!(rig.run("SELECT count(*) FROM t"), "500");
     rig.run("DELETE FROM t WHERE k > 0");
 }
+
+#[synod_slow::slow]
+#[test]
+fn a_recursive_insert_is_refused_before_it_fills_the_disk() {
+    schema!(
+        InView,
+        "CREATE TABLE t (k INTEGER PRIMARY KEY, v);
+        CREATE VIEW numbers AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i FROM n"
+    );
+    let (mut direct, mut hidden) = (Rig::<Plain>::new(), Rig::<InView>::new());
+    (direct.free_bytes, hidden.free_bytes) = (Some(96_000_000), Some(96_000_000));
+    let refusal = "too little room for a recursion of more than 2000000 steps";
+    direct.assert_refuses(&format!("{ENDLESS} INSERT INTO t (v) SELECT randomblob(100) FROM n"), refusal);
+    assert!(direct.directory.path().join("state.sqlite-wal").metadata().unwrap().len() < 96_000_000);
+    direct.run(&format!("{} INSERT INTO t (v) SELECT i FROM n", counting(100)));
+    assert_eq!(direct.run("SELECT count(*) FROM t"), "100");
+    hidden.assert_refuses("INSERT INTO t (v) SELECT i FROM numbers", refusal);
+}
+
+#[test]
+fn a_full_text_index_cannot_be_told_to_run_out_of_segments() {
+    schema!(Texts, "CREATE VIRTUAL TABLE t USING fts5(text)");
+    let mut rig = Rig::<Texts>::new().leading();
+    rig.assert_refuses("INSERT INTO t (t, rank) VALUES ('crisismerge', 2000)", "limited to 64");
+    rig.run("INSERT INTO t (t, rank) VALUES ('crisismerge', 64)");
+}

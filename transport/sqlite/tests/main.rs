@@ -4,7 +4,10 @@
 mod cluster;
 mod compat;
 mod determinism;
+#[cfg(target_os = "linux")]
+mod disks;
 mod errors;
+mod files;
 mod groups;
 mod limits;
 mod migrations;
@@ -12,5 +15,6 @@ mod modules;
 #[path = "../../../xtask/kit/nodes/mod.rs"]
 mod nodes;
 mod reads;
+mod repair;
 mod snapshots;
 mod support;

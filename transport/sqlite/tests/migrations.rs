@@ -227,7 +227,7 @@ fn a_program_with_an_unsafe_migration_does_not_start() {
         "DROP TABLE _synod_notes" => "reserved",
         "ATTACH ':memory:' AS x" => "attached",
         "PRAGMA foreign_keys = OFF" => "PRAGMA",
-        "COMMIT" => "transactions",
+        "ROLLBACK" => "transactions",
         "SAVEPOINT command" => "transactions",
         "VACUUM" => "VACUUM",
         "ANALYZE" => "isn't replicated",
@@ -251,4 +251,18 @@ fn while_a_member_cannot_read_settings_only_a_new_group_migrates() {
     let rig = rig.leading();
     assert!(rig.replica.feed().wants_purge(), "the log has commands without their SQL");
     assert_eq!(step(&rig, 2), Ready);
+}
+
+#[test]
+fn a_script_may_have_a_transaction_and_may_drop_a_parent_for_good() {
+    schema!(
+        Generated,
+        "PRAGMA foreign_keys = ON; BEGIN; CREATE TABLE parents (k PRIMARY KEY); CREATE TABLE t (k REFERENCES parents); COMMIT",
+        "BEGIN TRANSACTION; DROP TABLE parents; COMMIT"
+    );
+    let mut rig = Rig::<Generated>::new().leading();
+    let migrate = |sql| Script { version: 1, ..script(&[sql]) };
+    rig.call(migrate("SELECT missing FROM t")).unwrap_err();
+    assert_eq!(rig.run("SELECT count(*) FROM parents"), "0", "the script's COMMIT has committed nothing");
+    assert_eq!(rig.call(migrate("SELECT count(*) FROM t")), Ok("0".to_owned()));
 }

@@ -64,6 +64,10 @@ impl<S: Schema> SqlApp for Scripts<S> {
         script.version
     }
 
+    fn frees_space(script: &Script) -> bool {
+        script.statements.iter().all(|sql| sql.starts_with("DELETE"))
+    }
+
     fn queries(queries: &mut synod::Queries<Sqlite<Self>>) {
         queries.add::<crate::groups::Select>();
     }

@@ -21,7 +21,7 @@ synod_plant::faults! {
 
     /// Reads a state of another version as if it were its own.
     AnyVersion = "any-version" breaks "old states are upgraded"
-        edit("replica::restore_state", "version == A::VERSION", "true");
+        edit("replica::restoring::restore_state", "version == A::VERSION", "true");
 
     /// Accepts everything that a client sends.
     AcceptAll = "accept-all" breaks "clients can't ask for checks"
@@ -73,5 +73,5 @@ synod_plant::faults! {
 
     /// Considers all states equal.
     AllEqual = "all-equal" breaks "copies that differ are noticed"
-        edit("digest::compare", "mine.state.checksum == leader.state.checksum", "true");
+        edit("digest::matches", "self.state.checksum == other.state.checksum", "true");
 }

@@ -56,6 +56,8 @@ pub(super) async fn exchange(
             | Request::Beacon(_)
             | Request::Details
             | Request::Snapshot { .. }
+            | Request::Replica(_)
+            | Request::ResetTime
             | Request::InGroup(..)
     ) {
         return (Response::Unsupported(format!("{address} runs an older version")), Some(wire));

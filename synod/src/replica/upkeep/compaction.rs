@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, TryFutureExt as _};
 use synod_node::{Handle, SnapshotError};
 use synod_service::internal::Feed;
+use synod_transport::ids::NodeId;
 use synod_transport::store::SnapshotMeta;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -38,6 +39,10 @@ pub(crate) struct Stored {
     pub(super) log: Integrity,
     pub(super) snapshot: Integrity,
     pub(super) reports: Arc<Reports>,
+    /// While the replica is stalled: the voters that aren't. `None` until they were asked.
+    successors: Mutex<Option<Vec<NodeId>>>,
+    /// When it has last asked for a comparison before the regular one.
+    compared_early: Mutex<Option<Instant>>,
     /// Why the replica was told to stop.
     pub(crate) reason: Arc<OnceLock<String>>,
 }
@@ -55,7 +60,7 @@ impl Stored {
             integrity.reports = Some(Arc::clone(&reports));
             integrity.clone()
         });
-        let ((purge_through, purged, reason, schedule), latest) =
+        let ((purge_through, purged, reason, schedule, successors, compared_early), latest) =
             (Default::default(), Arc::clone(&snapshots.latest));
         Arc::new(Self {
             group,
@@ -67,6 +72,8 @@ impl Stored {
             log,
             snapshot,
             reports,
+            successors,
+            compared_early,
             reason,
         })
     }
@@ -74,6 +81,31 @@ impl Stored {
     /// The length of the latest snapshot.
     pub(crate) fn snapshot_bytes(&self) -> u64 {
         self.latest.len.load(Relaxed)
+    }
+
+    /// The last index of the latest snapshot.
+    pub(crate) fn snapshot_index(&self) -> u64 {
+        self.latest.index.load(Relaxed)
+    }
+
+    pub(crate) fn successors(&self) -> Option<Vec<NodeId>> {
+        self.successors.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_successors(&self, voters: Option<Vec<NodeId>>) {
+        *self.successors.lock().unwrap_or_else(PoisonError::into_inner) = voters;
+    }
+
+    /// Whether the last early comparison was at least this long ago.
+    pub(crate) fn may_compare_early(&self, interval: Duration) -> bool {
+        self.compared_early
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .is_none_or(|at| at.elapsed() >= interval)
+    }
+
+    pub(crate) fn note_early_comparison(&self) {
+        *self.compared_early.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
     /// How many entries the protocol keeps behind this snapshot.
@@ -133,7 +165,7 @@ impl Maintained {
     fn usage(&self) -> Usage {
         Usage {
             applied: self.handle.status().applied_index.get(),
-            snapshot_index: self.stored.latest.index.load(Relaxed),
+            snapshot_index: self.stored.snapshot_index(),
             snapshot_bytes: self.stored.snapshot_bytes(),
             log_bytes: 0,
         }

@@ -19,6 +19,9 @@ pub enum BackupError {
     /// The group with this name has refused the backup, or hasn't delivered its state. No file was left.
     #[error("cannot back up the group {0:?}: {1}")]
     Group(String, #[source] AdminError),
+    /// The application can't write the state for a new backup. No file was left.
+    #[error("cannot write the state: {0}")]
+    State(String),
     /// A file or a directory can't be read or written.
     #[error("{0}: {1}")]
     Io(PathBuf, #[source] io::Error),

@@ -4,7 +4,7 @@
 //!   0  8  magic "synodbak"
 //!   8  4  format version: 1, or 2 if groups follow the state
 //!  12  4  CRC-32C of bytes 16..68
-//!  16 16  the cluster, whose id also names its protocol
+//!  16 16  the cluster, whose id also names its protocol. It has nothing else if no cluster has run with the state
 //!  32 16  the leader's term, and the index of the last command
 //!  48  8  the leader's wall clock, in microseconds since 1970
 //!  56  8  length of the state
@@ -186,6 +186,12 @@ impl BackupFile {
             .ok_or_else(|| BackupError::NoSuchGroup(self.path.clone(), name.to_owned()))?;
         self.read(&section, |_, _| Ok(()))?;
         Ok((record.definition.clone(), section))
+    }
+
+    /// Reads a state, without verifying its checksum.
+    pub(super) fn into_reader(mut self, section: &Section) -> Result<io::Take<File>, BackupError> {
+        self.file.seek(SeekFrom::Start(section.offset)).map_err(BackupError::io(&self.path))?;
+        Ok(self.file.take(section.len))
     }
 
     /// Reads the headers of the groups, in a file of this length.

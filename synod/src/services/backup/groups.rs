@@ -13,9 +13,8 @@ use super::file::{End, Saved, Unfinished};
 use super::transfer::{Failures, Transfer};
 use crate::base::environment::Environment;
 use crate::base::error::groups::GroupError;
-use crate::net::rpc::Link;
 use crate::services::admin::{Admin, AdminError};
-use crate::services::groups::client::Groups;
+use crate::services::groups::client::{Groups, unlisted};
 
 /// How many small groups are fetched at a time.
 const CONCURRENCY: usize = 4;
@@ -72,12 +71,8 @@ struct Source<'a> {
 
 impl<'a> Source<'a> {
     async fn list(admin: &'a Admin) -> Result<Self, AdminError> {
-        let link = Link::new(Arc::clone(&admin.cluster), Environment::default());
-        let groups = Groups::through(&link).with_timeout(admin.timeout);
-        let listed = groups.list().await.map_err(|error| match error {
-            GroupError::Unavailable(why) => AdminError::Unavailable(format!("cannot list the groups: {why}")),
-            error => AdminError::Refused(format!("cannot list the groups: {error}")),
-        })?;
+        let groups = admin.groups();
+        let listed = groups.list().await.map_err(unlisted)?;
         Ok(Self { admin, groups, names: listed.into_iter().map(|it| (it.id, it.name)).collect() })
     }
 

@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 
 use super::error::BackupError;
 use super::file::{BackupFile, Section};
+use super::states::is_first_state;
 use crate::base::error::groups::GroupError;
 use crate::base::message::catalog::{CatalogRequest, GroupSpec, RestoreRequest};
 use crate::services::groups::client::Groups;
@@ -31,23 +32,38 @@ impl Groups {
         backup: impl AsRef<Path>,
         mut progress: impl FnMut(u64, u64) + Send,
     ) -> Result<GroupInfo, BackupError> {
-        self.upload(name, backup.as_ref(), &mut progress).await
+        self.upload((name, None), backup.as_ref(), &mut progress).await
     }
 
+    /// Like [`restore`](Self::restore), for a new group whose first state is in a file from [`backup::create`](crate::backup::create).
+    ///
+    /// # Errors
+    /// Like [`restore`](Self::restore). It is refused if the group exists and has data, or if the file is the backup of a cluster.
+    pub async fn import(
+        &self,
+        name: &str,
+        spec: impl Into<GroupSpec>,
+        backup: impl AsRef<Path>,
+        mut progress: impl FnMut(u64, u64) + Send,
+    ) -> Result<GroupInfo, BackupError> {
+        self.upload((name, Some(spec.into())), backup.as_ref(), &mut progress).await
+    }
+
+    /// Only a first state comes with a `spec`.
     fn upload<'a>(
         &'a self,
-        name: &'a str,
+        (name, spec): (&'a str, Option<GroupSpec>),
         path: &'a Path,
         progress: &'a mut (dyn FnMut(u64, u64) + Send),
     ) -> BoxFuture<'a, Result<GroupInfo, BackupError>> {
         Box::pin(async move {
             let (environment, path, wanted) = (&self.link.environment, path.to_owned(), name.to_owned());
             let open =
-                move || BackupFile::open(&path).and_then(|it| Ok((it.find_group(&wanted)?, Arc::new(it))));
-            let ((definition, section), file) = environment.blocking(open).await?;
+                move || BackupFile::open(&path).and_then(|it| Ok((find(&it, &wanted, spec)?, Arc::new(it))));
+            let ((spec, section), file) = environment.blocking(open).await?;
             let failed = |error: GroupError| BackupError::Restore(name.to_owned(), error);
 
-            let begin = announce(name, GroupSpec::like(definition), &section);
+            let begin = announce(name, spec, &section);
             let (id, max_bytes): (u64, usize) =
                 self.ask(CatalogRequest::Restore(begin)).await.map_err(failed)?;
             let mut offset = 0;
@@ -66,6 +82,20 @@ impl Groups {
             self.leader(name).await.map_err(failed)?;
             self.get(name).await.map_err(failed)
         })
+    }
+}
+
+/// Finds and verifies the state of a group.
+fn find(file: &BackupFile, name: &str, spec: Option<GroupSpec>) -> Result<(GroupSpec, Section), BackupError> {
+    match spec {
+        None => file.find_group(name).map(|(definition, section)| (GroupSpec::like(definition), section)),
+        Some(spec) if is_first_state(file.info.cluster) => {
+            file.read(&file.state, |_, _| Ok(())).map(|()| (spec, file.state))
+        }
+        Some(_) => {
+            let why = "only a file from `backup::create` can be imported; restore the groups of a cluster's backup instead";
+            Err(BackupError::Restore(name.to_owned(), GroupError::Refused(why.to_owned())))
+        }
     }
 }
 

@@ -24,8 +24,10 @@ use synod_wal::{FileStateStore, WalError};
 use super::error::BackupError;
 use super::file::{BackupFile, Section};
 use super::parallel;
+use super::states::is_first_state;
 use crate::base::environment::{Environment, wall_time};
 use crate::base::error::StartError;
+use crate::base::protocol::ProtocolTag;
 use crate::replica::group::DefaultReplica;
 use crate::services::groups::catalog::{Key, MemberId};
 use crate::storage::directory::{Directory, FIRST, RESTORING, Recovered, is_restoring};
@@ -110,8 +112,11 @@ pub(crate) fn run_restore(
     copy_groups(&mut directory, &backup, index, &mut advance)?;
     // An empty hard state fits any protocol.
     directory.stores.log()?.write(Some(HardState::default()), Some(at))?;
-    let identity =
-        NodeIdentity { cluster: successor(backup.info.cluster, &directory.environment)?, id: FIRST };
+    let cluster = match backup.info.cluster {
+        none if is_first_state(none) => ProtocolTag::of(none).new_cluster(&directory.environment)?,
+        lost => successor(lost, &directory.environment)?,
+    };
+    let identity = NodeIdentity { cluster, id: FIRST };
     directory.set_node_identity(identity)?;
     directory.record.identity.state.set(RESTORING, &[])?;
     Ok(Recovered { place: identity, certain: last.index, last, next: index.next() })

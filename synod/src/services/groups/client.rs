@@ -10,10 +10,12 @@ use synod_service::{App, Client};
 
 use super::info::{GroupInfo, NodeInfo};
 use super::routing::Route;
+use crate::base::environment::Environment;
 use crate::base::error::groups::GroupError;
 use crate::base::message::catalog::{CatalogRequest, GroupSpec, check_name};
 use crate::base::retry::DEFAULT_TIMEOUT;
 use crate::net::rpc::{Link, Request, Response, Rpc, until_final};
+use crate::services::admin::{Admin, AdminError};
 
 /// Creates, opens, lists and deletes the groups of a cluster. Get it from [`Node::groups`](crate::Node::groups) or
 /// [`Remote::groups`](crate::Remote::groups). Every operation can be repeated, and needs a majority of the default group.
@@ -171,4 +173,19 @@ impl fmt::Debug for Groups {
 fn decode<T: DeserializeOwned>(reply: &[u8]) -> Result<T, GroupError> {
     minicbor_serde::from_slice(reply)
         .unwrap_or_else(|error| Err(GroupError::Refused(format!("the node's reply can't be read: {error}"))))
+}
+
+impl Admin {
+    pub(crate) fn groups(&self) -> Groups {
+        Groups::through(&Link::new(Arc::clone(&self.cluster), Environment::default()))
+            .with_timeout(self.timeout)
+    }
+}
+
+/// The error of an operation that needs the list of groups.
+pub(crate) fn unlisted(error: GroupError) -> AdminError {
+    match error {
+        GroupError::Unavailable(why) => AdminError::Unavailable(format!("cannot list the groups: {why}")),
+        error => AdminError::Refused(format!("cannot list the groups: {error}")),
+    }
 }

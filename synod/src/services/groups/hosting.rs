@@ -8,6 +8,7 @@
 //!
 //! Each replica has a driver of its own. They share one transport through `synod-mux`, one log, and two pools of threads.
 
+mod attention;
 mod backup;
 mod controller;
 mod default;
@@ -52,6 +53,8 @@ use crate::replica::metrics::labels;
 use crate::replica::probe::stay_introduced;
 use crate::services::redundancy::Surveyor;
 use crate::services::shared_log::SharedLog;
+use crate::services::supervision::Supervisor;
+use crate::storage::outvoted::Outvoted;
 use crate::storage::record::SharedRecord;
 use crate::storage::{GroupStores, Threads};
 use default::DefaultGroup;
@@ -126,7 +129,7 @@ impl Hosting {
             has_worked: false.into(),
             redirects: 0.into(),
         });
-        let factory = Arc::new(factory(node, &host, self.kinds, stores));
+        let factory = Arc::new(factory(node, &host, self.kinds, stores).await?);
         let ((creations, requested), moving) = (mpsc::channel(CREATIONS), reconfiguration::Moving::default());
         tasks.spawn(controller::run(Arc::clone(&host), requested));
         tasks.spawn(Arc::clone(&host.surveyor).watch());
@@ -173,9 +176,14 @@ impl Hosting {
     }
 }
 
-fn factory(node: &StartedReplica, host: &Host, kinds: Kinds, stores: GroupStores) -> Factory {
-    let options = &node.options;
-    Factory {
+async fn factory(
+    node: &StartedReplica,
+    host: &Host,
+    kinds: Kinds,
+    stores: GroupStores,
+) -> Result<Factory, StartError> {
+    let (options, outvoted) = (&node.options, node.record.with(|record| Outvoted::load(record)).await?);
+    Ok(Factory {
         cluster: host.identity.cluster,
         kinds,
         metered: stores.metered_log(labels(host.identity)),
@@ -188,11 +196,14 @@ fn factory(node: &StartedReplica, host: &Host, kinds: Kinds, stores: GroupStores
         driver: synod_node::Options { max_news: 1, fast_service: false, ..options.driver },
         workers: (Workers::new(options.groups.threads), Workers::new(options.groups.snapshot_threads)),
         environment: node.environment.clone(),
+        clock: Arc::clone(&node.group.changes.clock),
+        outvoted,
+        supervisor: Supervisor::new(node),
         any_step: Arc::default(),
         inventory: Arc::clone(&host.surveyor.local),
         any_write: Arc::clone(&node.group.other_writes),
         alarm: Arc::default(),
-    }
+    })
 }
 
 /// Connects to the other nodes, for as long as the tasks run.

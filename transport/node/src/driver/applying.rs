@@ -37,7 +37,7 @@ where
         }
         let Some(turn) = self.service.here() else { return Ok(true) };
         let (has_restored, unapplied) = (turn.restore_from.is_some(), turn.unapplied.take());
-        self.stamps.observe(turn.service.timing(), || timer.now());
+        self.stamps.observe(&turn.service, turn.applied.index, &|| timer.now());
         if let Some(store) = turn.restore_from.take() {
             self.snapshots.return_store(store, turn.newest.take());
             self.committed.retain(|entry| entry.position.index > turn.applied.index);
@@ -139,6 +139,12 @@ where
             return Ok(false);
         }
         self.propose(now, timer).map(|()| true)
+    }
+
+    /// Writes the time that has passed for pending timers to the log, because this node may be about to hand over or to stop.
+    pub(super) fn record_time(&mut self, now: Instant, timer: &Timer) -> Result<(), HostError> {
+        let can_propose = self.leads() && self.stall.is_none() && self.host.has_room();
+        if can_propose && self.stamps.has_unrecorded_time(now) { self.propose(now, timer) } else { Ok(()) }
     }
 
     pub(super) fn leads(&self) -> bool {

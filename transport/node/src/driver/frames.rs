@@ -80,7 +80,7 @@ where
 
     pub(super) fn pass_snapshots(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<bool, NodeError> {
         let Self { host, network, counters, options, snapshots, requests, .. } = self;
-        let asked = snapshots.take_caller(cx, &mut requests.snapshots);
+        let asked = snapshots.take_caller(host, cx, &mut requests.snapshots);
         let mut closed = false;
         let busy = snapshots.run(host, now, cx, options, |to, class, frame| {
             let sent = counters.frames_out;

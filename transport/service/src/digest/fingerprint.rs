@@ -24,10 +24,10 @@ pub(crate) const MAX_LAYOUTS: usize = 1024;
 pub(crate) type Layout = (u32, u32);
 
 /// A frozen state that computes its fingerprint.
-pub(crate) type FrozenFingerprint = Box<dyn FnOnce() -> Result<Fingerprint, StoreError> + Send>;
+pub type FrozenFingerprint = Box<dyn FnOnce() -> Result<Fingerprint, StoreError> + Send>;
 
 /// The hash of a state, and the layouts of its types.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Fingerprint {
     pub(crate) checksum: u32,
     pub(crate) layouts: BTreeSet<Layout>,
@@ -41,7 +41,10 @@ impl Fingerprint {
     }
 
     /// The checksum of a snapshot's bytes, for a state that writes its own snapshots.
-    pub(crate) fn of_bytes(state: Frozen) -> io::Result<Self> {
+    ///
+    /// # Errors
+    /// If the state can't be written.
+    pub fn of_bytes(state: Frozen) -> io::Result<Self> {
         let mut checksum = Checksum(0);
         state(&mut checksum).map(|()| Self { checksum: checksum.0, ..Self::default() })
     }

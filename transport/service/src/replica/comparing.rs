@@ -6,7 +6,7 @@ use synod_transport::store::StoreError;
 use super::Replica;
 use crate::app::App;
 use crate::codec::Format;
-use crate::digest::{Digest, Diverged, Fingerprint};
+use crate::digest::{Digest, Digests, Diverged, Fingerprint};
 use crate::reply::read_outcome;
 use crate::request::Request;
 
@@ -14,7 +14,7 @@ impl<A: App> Replica<A> {
     /// A request that makes all nodes compute a checksum of their state, and compare the last one. Propose it on the leader from time to
     /// time, through `Handle::propose` of `synod-node`.
     pub fn check(&self) -> Bytes {
-        let mut digest = self.digests.newest().unwrap_or_default();
+        let mut digest = self.digests().newest().unwrap_or_default();
         if self.format == Format::Postcard {
             // Omit the layouts, which older nodes can't read. Postcard needs none, because its types can't change unless `VERSION` does.
             digest.state.layouts.clear();
@@ -33,17 +33,22 @@ impl<A: App> Replica<A> {
 
     /// Whether this node's state differs from that of a leader.
     pub fn diverged(&self) -> Option<Diverged> {
-        self.digests.diverged()
+        self.digests().diverged()
+    }
+
+    pub(super) fn digests(&self) -> &Digests {
+        self.executor.feed.condition().digests()
     }
 
     /// Compares the leader's last checksum, and begins the next one.
     pub(super) fn compare(&mut self, index: u64, leader: &Digest) -> Result<(), StoreError> {
-        self.digests.compare(leader);
+        self.digests().set_conclusive(self.app().is_canonical());
+        self.digests().compare(leader);
         // Commit first, because a snapshot of a database contains only committed changes.
         self.commit_changes()?;
-        if !self.digests.is_busy() {
+        if !self.digests().is_busy() {
             match self.app().freeze_fingerprint() {
-                Ok(state) => self.digests.compute(index, A::VERSION, state),
+                Ok(state) => self.digests().compute(index, A::VERSION, state),
                 Err(error) => tracing::warn!(%error, "can't compare the state with that of other nodes"),
             }
         }

@@ -69,7 +69,9 @@ impl<A: App> Replica<A> {
             return;
         }
         if let Some(settings) = self.app().logged_settings() {
-            self.executor.feed.set_settings_hold_for(settings.hold_for());
+            self.executor
+                .feed
+                .set_settings_hold_for(settings.hold_for(), self.executor.timers.is_any_pending());
         }
     }
 

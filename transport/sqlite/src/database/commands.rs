@@ -12,6 +12,9 @@ use crate::schema::{self, Drops};
 use crate::transaction::Transaction;
 use crate::{functions, growth, settings};
 
+/// FTS5 allows 2000 segments, and has this many on each level of an index.
+const MAX_CRISISMERGE: u32 = 64;
+
 type Command<'a> = &'a mut dyn FnMut(&Transaction) -> Result<(), Error>;
 
 impl Database {
@@ -93,6 +96,7 @@ impl Database {
             self.tx.guard.run(Author::Synod, || self.tx.own("/*synod*/ SAVEPOINT flush", []))?;
             self.tx.own("/*synod*/ RELEASE flush", [])?;
         }
+        self.check_merges()?;
         // Even an ignored insert can exhaust a sequence. The next insert would stall every replica with `SQLITE_FULL`.
         let sql = "/*synod*/ SELECT 1 FROM sqlite_sequence WHERE seq = 9223372036854775807";
         if self.schema.has_sequences && self.tx.connection.prepare_cached(sql)?.exists([])? {
@@ -100,6 +104,20 @@ impl Database {
                 "the rowid {} would exhaust an AUTOINCREMENT column",
                 i64::MAX
             )));
+        }
+        Ok(())
+    }
+
+    /// With a higher `crisismerge`, FTS5 can run out of segments, which it reports as a full disk.
+    pub(super) fn check_merges(&self) -> Result<(), Error> {
+        for config in &self.schema.full_text_configs {
+            let sql =
+                format!("/*synod*/ SELECT 1 FROM {config} WHERE k = 'crisismerge' AND v > {MAX_CRISISMERGE}");
+            if self.tx.connection.prepare_cached(&sql)?.exists([])? {
+                return Err(Error::refused(format!(
+                    "the option 'crisismerge' of FTS5 is limited to {MAX_CRISISMERGE}"
+                )));
+            }
         }
         Ok(())
     }
@@ -114,6 +132,7 @@ impl Database {
         // Stall if the schema would become newer than this program.
         self.options.scripts.get(version)?;
         growth::remove_triggers(&self.tx.connection).map_err(Error::into_local)?;
+        scripts.iter().for_each(|(_, sql)| self.tx.look_for_recursion(sql));
         scripts.iter().try_for_each(|(next, sql)| schema::run(&self.tx, *next, sql, drops))?;
         // If this program has another text, it stalls only after the command. A refusal would undo the migration, which may still be corrected.
         self.load_schema().map_err(Error::into_local)

@@ -61,8 +61,7 @@ impl Kind {
 
     /// Creates a temporary state, for entries that may never be committed. Its database is removed when the state is dropped.
     pub(super) fn scratch(&self, databases: &Arc<Databases>, key: Key) -> Result<AnyService, StartError> {
-        let replica =
-            self.create(key, databases.scratch(key))?.with_legacy(self.legacy)?;
+        let replica = self.create(key, databases.scratch(key))?.with_legacy(self.legacy)?;
         contain(|| begin(replica.into_empty()?)).map(|(service, _)| service)
     }
 

@@ -135,7 +135,7 @@ impl<L: ReplicatedLog<History>> Machine for Steered<L> {
     }
 
     fn resignation(&self) -> Option<Box<Goal>> {
-        let leader = u16::try_from(successor(self.inner.protocol())?.get()).ok();
+        let leader = u16::try_from(successor(self.inner.protocol(), &self.stored)?.get()).ok();
         Some(Box::new(Goal { replicas: Vec::new(), leader }))
     }
 

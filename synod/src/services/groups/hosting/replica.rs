@@ -23,6 +23,7 @@ use super::machine::{Answer, Reporter, Shown, Steered};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::protocol::Protocol;
+use crate::replica::clock::Clock;
 use crate::replica::erased::AnyService;
 use crate::replica::queries::QueryPlaces;
 use crate::replica::settings::SettingsTurn;
@@ -30,7 +31,9 @@ use crate::replica::upkeep::compaction::{Maintained, Stored};
 use crate::services::groups::catalog::{CatalogEntry, Key};
 use crate::services::groups::steps::{self, Goal};
 use crate::services::redundancy::inventory::LocalInventory;
+use crate::services::supervision::Supervisor;
 use crate::storage::meter::{LogMeter, MeteredLog};
+use crate::storage::outvoted::Outvoted;
 use crate::storage::owner::Expected;
 use crate::storage::{GroupStores, Log, Snapshots};
 
@@ -142,6 +145,10 @@ pub(super) struct Factory {
     /// The thread pools: one for applications, and one for snapshot stores.
     pub(super) workers: (Workers, Workers),
     pub(super) environment: Environment,
+    pub(super) clock: Arc<Clock>,
+    /// As of the node's start.
+    pub(super) outvoted: Outvoted,
+    pub(super) supervisor: Arc<Supervisor>,
     pub(super) any_step: Arc<AtomicBool>,
     pub(super) any_write: Arc<AtomicBool>,
     pub(super) inventory: Arc<LocalInventory>,
@@ -171,6 +178,7 @@ impl Factory {
         let last = last_entry(&log, snapshot)?.index;
         let expected = Expected { snapshot: snapshot.index, last, may_be_unmarked: false, is_joining: false };
         let (application, feed) = kind.open(&self.stores.databases, (self.cluster, key), expected)?;
+        self.outvoted.condemn(key.0, snapshot.index, &feed);
         let stored = log.resume(newest.as_ref())?;
         log.meter = Some(Box::new(LogMeter::of(Arc::clone(&self.metered))));
         let history = match member <= record.founders {
@@ -199,7 +207,7 @@ impl Factory {
         let (host, routes) = (Host::new(machine, log, application.applied()), port.routes());
         let (handle, driver) = synod_node::start(host, port, application, self.driver);
         let driver = driver.with_snapshots(snapshots).with_workers(&self.workers.0, &self.workers.1);
-        let driver = driver.with_wall_clock(self.environment.wall_clock());
+        let driver = driver.with_checked_clock(self.clock.reader());
         let driver = if self.environment.is_simulated() { driver.without_threads() } else { driver };
         let reason = Arc::clone(&stored.reason);
         let replica = Replica {

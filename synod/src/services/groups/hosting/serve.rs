@@ -21,6 +21,7 @@ use crate::net::rpc::{Request, Response};
 use crate::replica::erased::AnyService;
 use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve, owned};
 use crate::replica::settings::Configured;
+use crate::replica::time_reset::reset_time;
 use crate::replica::versions::Needs;
 use crate::services::builtin::Command;
 use crate::services::groups::catalog::{Assignment, Key};
@@ -69,6 +70,11 @@ impl Host {
                 Ok(Box::pin(Hosted(self, &replica).watch(&replica.feed, after, Some(recent))).await)
             }
             Request::Status => Box::pin(self.confirm_leader(&replica)).await,
+            Request::Replica(request) => {
+                let digests = Some(replica.feed.condition().digests());
+                Ok(Box::pin(Hosted(self, &replica).answer_sibling(request, digests)).await)
+            }
+            Request::ResetTime => Box::pin(reset_time(&self.default, &Hosted(self, &replica))).await,
             _ => Err(Response::Refused("only the default group takes this request".to_owned())),
         };
         answered.unwrap_or_else(|failure| failure)
@@ -97,8 +103,7 @@ impl Host {
                 Needs { request: &request, group: Some(self.kind_and_nodes(replica.key.group())), format_4 };
             self.default.versions.admit(&self.default.changes, needs).await?;
         }
-        let (app, feed, turn) = (replica.kind.app, &replica.feed, &replica.settings);
-        Configured { node: &self.default, app, feed, turn }.prepare(&Hosted(self, replica), &request).await?;
+        self.configured(replica).prepare(&Hosted(self, replica), &request).await?;
         if let Some((fence, unfenced)) = fenced {
             let (fence, unfenced) = (request.slice_ref(fence), owned(owner.as_deref(), unfenced)?);
             if let Some(response) = Box::pin(self.call_while_held(replica, fence, unfenced)).await? {
@@ -107,6 +112,15 @@ impl Host {
             // The lock is lost. Propose anyway: every replica refuses a fence in its log, unless the session shows that this is a retry.
         }
         Ok(Hosted(self, replica).call(owner, request).await)
+    }
+
+    pub(super) fn configured<'a>(&'a self, replica: &'a Replica) -> Configured<'a> {
+        Configured {
+            node: &self.default,
+            app: replica.kind.app,
+            feed: &replica.feed,
+            turn: &replica.settings,
+        }
     }
 
     /// The response to a write while this leader's disk is full. The client retries if the leader can [hand over](super::handover) to a node with room,
@@ -184,8 +198,8 @@ impl Host {
 
     /// Periodically compares the replicas' states in each group that has changed, spread over the period. Idle groups aren't woken.
     pub(super) async fn compare_states(self: Arc<Self>, every: Duration) {
-        // For each replica: the applied index to expect if no command arrives, the checks that remain, and whether it has diverged.
-        let mut known = BTreeMap::<Key, (u64, u8, bool)>::new();
+        // For each replica: the applied index to expect if no command arrives, and the checks that remain.
+        let mut known = BTreeMap::<Key, (u64, u8)>::new();
         loop {
             sleep(every).await;
             known.retain(|key, _| self.replicas().contains_key(key));
@@ -195,7 +209,8 @@ impl Host {
             for key in keys {
                 let Some(replica) = self.replicas().get(&key).cloned() else { continue };
                 let applied = replica.handle.status().applied_index.get();
-                let (expected, checks, has_diverged) = known.entry(key).or_insert((applied, 0, false));
+                // What happened before the first round is unknown, so it counts as a change.
+                let (expected, checks) = known.entry(key).or_default();
                 *checks = if applied == *expected { checks.saturating_sub(1) } else { CHECKS };
                 if *checks == 0 {
                     continue;
@@ -205,12 +220,12 @@ impl Host {
                 let (hosted, limit) = (Hosted(&self, &replica), self.election_timeout * CUT_OFF_TIMEOUTS);
                 if let Ok(Some(diverged)) = timeout(limit, hosted.compare_states(replica.kind.app)).await {
                     tracing::error!(node = %self.identity.id, group = key.group(), "{diverged}");
-                    *has_diverged = true;
                 }
                 // Pause between groups, because each checksum takes a thread and a copy of the state on every replica.
                 sleep(pause).await;
             }
-            let diverged = known.values().filter(|(.., has_diverged)| *has_diverged).count();
+            let has_diverged = |it: &&Arc<Replica>| it.feed.condition().digests().diverged().is_some();
+            let diverged = self.replicas().values().filter(has_diverged).count();
             gauge!(GROUPS_DIVERGED, "node" => self.identity.id.get().to_string()).set(diverged as f64);
         }
     }

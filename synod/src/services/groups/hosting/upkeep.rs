@@ -9,6 +9,7 @@ use metrics::{counter, gauge};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::attention::Attention;
 use super::handover::hand_over_all;
 use super::host::Host;
 use super::kind::WATCH_BYTES;
@@ -40,8 +41,7 @@ pub(super) struct Upkeep {
     growth: JoinSet<()>,
     /// Frees garbage.
     shrinking: JoinSet<()>,
-    /// Runs the purges that applications have asked for.
-    purging: JoinSet<()>,
+    attention: Attention,
     /// Runs [`hand_over_all`] while the disk is full.
     handover: JoinSet<()>,
     /// When the upkeep has last looked for garbage, and the bytes in all logs then.
@@ -54,7 +54,7 @@ pub(super) struct Upkeep {
 
 impl Upkeep {
     pub(super) fn new(host: Arc<Host>) -> Self {
-        let (compaction, growth, shrinking, purging, handover) = Default::default();
+        let (compaction, growth, shrinking, attention, handover) = Default::default();
         let (seen, looked) = ((u64::MAX, 0), (Instant::now(), 0));
         Self {
             host,
@@ -64,7 +64,7 @@ impl Upkeep {
             seen,
             growth,
             shrinking,
-            purging,
+            attention,
             handover,
             looked,
             is_unsettled: true,
@@ -92,7 +92,7 @@ impl Upkeep {
             || self.host.default.other_stall.borrow().is_some()
         {
             self.look_at_replicas(&node);
-            self.purge_when_wanted();
+            self.attention.look(&self.host, factory);
         }
         gauge!(GROUP_REPLICAS, "node" => node.clone(), "state" => "failed").set(failed as f64);
         gauge!(GROUPS, "node" => node.clone()).set(self.host.catalog.read(|it| it.groups.len()) as f64);
@@ -159,21 +159,6 @@ impl Upkeep {
         });
     }
 
-    /// Purges the entries from before the first [settings](crate::replica::settings) of each group.
-    fn purge_when_wanted(&mut self) {
-        while self.purging.try_join_next().is_some() {}
-        let replicas = self.host.replicas();
-        let wanted = replicas.values().filter(|it| it.kind.app.is_sql && it.feed.wants_purge());
-        let wanted = Vec::from_iter(wanted.map(|it| (it.maintained(), it.feed.clone())));
-        if self.purging.is_empty() && !wanted.is_empty() {
-            self.purging.spawn(async move {
-                for (replica, feed) in wanted {
-                    replica.purge_if_wanted(&feed).await;
-                }
-            });
-        }
-    }
-
     fn look_at_replicas(&self, node: &str) {
         let (mut leading, mut following, mut leaderless, mut awake, mut misplaced) = (0, 0, 0, 0, Vec::new());
         let (mut stalled, mut refused_timers, replicas) = (BTreeSet::new(), 0, self.host.replicas());
@@ -208,13 +193,8 @@ impl Upkeep {
     }
 
     pub(super) async fn close(&mut self) {
-        for tasks in [
-            &mut self.compaction,
-            &mut self.growth,
-            &mut self.shrinking,
-            &mut self.purging,
-            &mut self.handover,
-        ] {
+        self.attention.close().await;
+        for tasks in [&mut self.compaction, &mut self.growth, &mut self.shrinking, &mut self.handover] {
             tasks.shutdown().await;
         }
     }

@@ -1,0 +1,36 @@
+//! Sets back the time in a group's log, after a leader has written one that is ahead.
+
+use synod_node::{Consistency, Service as _};
+use synod_service::internal::reset_request;
+
+use super::clock::TOLERANCE;
+use super::erased::AnyService;
+use super::group::DefaultReplica;
+use super::requests::Serve;
+use crate::base::message::program::FORMAT_5;
+use crate::net::rpc::Response;
+
+/// Answers with whether the time was ahead.
+pub(crate) async fn reset_time(node: &DefaultReplica, replica: &impl Serve) -> Result<Response, Response> {
+    let read = replica.handle().read(Consistency::Linearizable, |it: &AnyService| it.logged_wall().0);
+    let (logged, status) = (read.await.map_err(|error| replica.unread(error))?, replica.handle().status());
+    if status.leader != Some(status.id) {
+        return Err(replica.redirect(status.leader));
+    }
+    let now = node.changes.clock.now(logged);
+    if logged <= now.saturating_add(TOLERANCE) {
+        return Ok(Response::cbor(false));
+    }
+    if let Some(id) = node.versions.older_than(&node.changes, FORMAT_5) {
+        return Err(Response::Refused(format!(
+            "node {id} runs an older version of Synod, which can't set the time back; upgrade or remove that node first"
+        )));
+    }
+    match replica.propose(reset_request(now)).await {
+        Response::Done(_) => {
+            tracing::warn!("an operator has set the time back by {} s", logged.saturating_sub(now).as_secs());
+            Ok(Response::cbor(true))
+        }
+        failure => Err(failure),
+    }
+}

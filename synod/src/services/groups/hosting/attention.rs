@@ -1,0 +1,84 @@
+//! Starts the tasks that single replicas need now and then. An idle replica has none, because a node may have thousands.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use synod_transport::ids::NodeId;
+use tokio::task::JoinSet;
+
+use super::host::Host;
+use super::replica::{Factory, Replica};
+use super::serve::Hosted;
+use crate::services::groups::catalog::{Assignment, Key};
+use crate::services::groups::info::ReplicaState;
+use crate::services::groups::steps;
+use crate::services::supervision::needs_attention;
+
+#[derive(Default)]
+pub(super) struct Attention {
+    /// The [supervision](crate::services::supervision) of these replicas.
+    supervising: JoinSet<Key>,
+    supervised: BTreeSet<Key>,
+    /// Runs [`keep_settings`].
+    settings: JoinSet<()>,
+}
+
+impl Attention {
+    pub(super) fn look(&mut self, host: &Arc<Host>, factory: &Factory) {
+        while let Some(ended) = self.supervising.try_join_next() {
+            match ended {
+                Ok(key) => self.supervised.retain(|it| *it != key),
+                Err(error) => tracing::error!(%error, "the supervision of a replica has ended"),
+            }
+        }
+        while self.settings.try_join_next().is_some() {}
+        let mut unsettled = Vec::new();
+        for replica in host.replicas().values() {
+            let (key, condition) = (replica.key, replica.feed.condition());
+            if needs_attention(&replica.handle, condition) && self.supervised.insert(key) {
+                let host = Arc::clone(host);
+                let voters = Box::new(move || voters(&host, key.group()));
+                let task =
+                    factory.supervisor.attend(Some(key), replica.maintained(), condition.clone(), voters);
+                self.supervising.spawn(task.map(move |()| key));
+            }
+            if replica.kind.app.is_sql && (replica.feed.wants_purge() || are_settings_due(host, replica)) {
+                unsettled.push(Arc::clone(replica));
+            }
+        }
+        if self.settings.is_empty() && !unsettled.is_empty() {
+            self.settings.spawn(keep_settings(Arc::clone(host), unsettled));
+        }
+    }
+
+    pub(super) async fn close(&mut self) {
+        self.supervising.shutdown().await;
+        self.settings.shutdown().await;
+    }
+}
+
+/// The members that vote, or may still do so, according to the catalog.
+fn voters(host: &Host, group: u64) -> Vec<(NodeId, Option<NodeId>)> {
+    host.catalog.read(|catalog| {
+        let replicas = catalog.groups.get(&group).into_iter().flat_map(|it| &it.replicas);
+        let with_node = |it: &Assignment| (steps::id(it.member), catalog.node_of(it).map(NodeId::new));
+        replicas.filter(|it| it.state != ReplicaState::Joining).map(with_node).collect()
+    })
+}
+
+fn are_settings_due(host: &Host, replica: &Replica) -> bool {
+    replica.leads() && host.configured(replica).are_due_for_timers()
+}
+
+/// Keeps the [settings](crate::replica::settings) of these replicas current for their timers, and purges the entries from before the first ones.
+async fn keep_settings(host: Arc<Host>, replicas: Vec<Arc<Replica>>) {
+    for replica in replicas {
+        if are_settings_due(&host, &replica) {
+            let (settings, hosted) = (host.configured(&replica), Hosted(&host, &replica));
+            // A group without a quorum must not keep the others from their turn. It is due again at the next look.
+            drop(tokio::time::timeout(host.election_timeout, settings.refresh(&hosted)).await);
+        }
+        replica.maintained().purge_if_wanted(&replica.feed).await;
+    }
+}

@@ -1,0 +1,146 @@
+//! Looks after replicas of any group that need the help of the others: to compare their state, to replace a wrong one, or to hand over while they are
+//! stalled. A replica has a task for that only while it [needs one](needs_attention).
+
+mod comparison;
+mod rebuild;
+mod siblings;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use synod_node::Handle;
+use synod_service::internal::Condition;
+use tokio::time::sleep;
+
+use crate::net::rpc::Router;
+use crate::replica::erased::AnyService;
+use crate::replica::group::DefaultReplica;
+use crate::replica::launch::StartedReplica;
+use crate::replica::upkeep::compaction::Maintained;
+use crate::services::groups::catalog::Key;
+use crate::storage::Location;
+use crate::storage::record::SharedRecord;
+use siblings::{Siblings, Voters};
+
+/// The longest pause before something is tried again.
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+
+/// What the supervision of all replicas on a node shares.
+pub(crate) struct Supervisor {
+    node: Arc<DefaultReplica>,
+    router: Arc<Router>,
+    record: SharedRecord,
+    location: Location,
+}
+
+/// One replica.
+struct Supervised {
+    supervisor: Arc<Supervisor>,
+    /// `None` for the default group.
+    key: Option<Key>,
+    replica: Maintained,
+    condition: Condition,
+    siblings: Siblings,
+}
+
+pub(crate) fn needs_attention(handle: &Handle<AnyService>, condition: &Condition) -> bool {
+    let has_news = condition.is_wrong() || condition.is_suspect() || condition.digests().has_new();
+    has_news || handle.status().stalled.is_some()
+}
+
+impl Supervisor {
+    pub(crate) fn new(node: &StartedReplica) -> Arc<Self> {
+        Arc::new(Self {
+            node: Arc::clone(&node.group),
+            router: Arc::new(node.router(Vec::new())),
+            record: node.record.clone(),
+            location: node.upkeep.monitor.location.clone(),
+        })
+    }
+
+    /// Looks after the replica of the default group, until the node stops.
+    pub(crate) async fn keep(self: Arc<Self>, condition: Condition) {
+        let replica = &self.node.shrinker.replica;
+        loop {
+            sleep(self.node.election_timeout).await;
+            if needs_attention(&replica.handle, &condition) {
+                let node = Arc::clone(&self.node);
+                let voters = move || {
+                    let members = node.members();
+                    members.iter().filter(|it| members.votes(it.0)).map(|(id, _)| (id, Some(id))).collect()
+                };
+                self.attend(None, replica.clone(), condition.clone(), Box::new(voters)).await;
+            }
+        }
+    }
+
+    /// Looks after a replica until it needs no more attention, or stops.
+    pub(crate) fn attend(
+        self: &Arc<Self>,
+        key: Option<Key>,
+        replica: Maintained,
+        condition: Condition,
+        voters: Voters,
+    ) -> BoxFuture<'static, ()> {
+        let (node, router) = (Arc::clone(&self.node), Arc::clone(&self.router));
+        let siblings =
+            Siblings { node, router, group: key.map(Key::group), own: replica.handle.status().id, voters };
+        let this = Supervised { supervisor: Arc::clone(self), key, replica, condition, siblings };
+        Box::pin(async move {
+            let stopped = async {
+                // Poll, because a watcher of the status would slow down every request.
+                while !this.replica.handle.status().stopped {
+                    sleep(this.tick()).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = stopped => {}
+                () = this.tend_state() => {}
+                never = this.find_successors() => match never {},
+            }
+            this.replica.stored.set_successors(None);
+        })
+    }
+}
+
+impl Supervised {
+    async fn tend_state(&self) {
+        let (condition, digests) = (&self.condition, self.condition.digests());
+        while needs_attention(&self.replica.handle, condition) {
+            if condition.is_wrong() {
+                self.rebuild().await;
+            } else if let Some(own) = digests.take_new() {
+                self.compare(&own).await;
+            } else if !(condition.is_suspect() && self.ask_for_comparison().await) {
+                sleep(self.tick()).await;
+            }
+        }
+    }
+
+    /// Tells the protocol which voters can take over from this stalled replica. Without that, stalled replicas would pass the leadership around.
+    async fn find_successors(&self) -> Infallible {
+        let mut is_known = false;
+        loop {
+            let status = self.replica.handle.status();
+            if status.stalled.is_none() {
+                self.replica.stored.set_successors(None);
+                is_known = false;
+            } else if !std::mem::replace(&mut is_known, true) || status.leader == Some(status.id) {
+                self.replica.stored.set_successors(Some(self.siblings.that_apply().await));
+            }
+            sleep(self.tick()).await;
+        }
+    }
+
+    fn tick(&self) -> Duration {
+        self.supervisor.node.election_timeout / 2
+    }
+
+    /// For log lines. The default group is 0.
+    fn group(&self) -> u64 {
+        self.key.map_or(0, Key::group)
+    }
+}

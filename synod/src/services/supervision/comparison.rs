@@ -1,0 +1,194 @@
+//! Finds out whether a replica's state is that of the majority.
+//!
+//! Each replica asks the voters for their checksums after the same entry, and judges only itself. It is wrong if a majority agrees on another
+//! checksum. Those replicas go on, so this never stalls a quorum, even if the application isn't deterministic.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use synod_service::internal::{Digest, check_request};
+use synod_transport::ids::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{LONGEST_PAUSE, Supervised};
+use crate::base::message::ReplicaRequest;
+use crate::base::quorum::is_majority;
+use crate::base::retry::Retry;
+use crate::net::rpc::{Request, Response, Rpc as _};
+use crate::storage::outvoted::verdict;
+
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+/// How long a replica waits for the checksums of the others. One that has restarted meanwhile never has its checksum.
+const PATIENCE: Duration = Duration::from_secs(3600);
+/// A replica asks for an early comparison at most this often. A program that only checkpoints a database looks like one that writes.
+const EARLY_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(PartialEq, Eq, Debug)]
+enum Finding {
+    Right,
+    Wrong,
+    Open,
+}
+
+impl Supervised {
+    /// Returns once this checksum is judged, no verdict is possible, or there is something newer to do.
+    pub(super) async fn compare(&self, own: &Digest) {
+        let (node, digests, index) = (&self.supervisor.node, self.condition.digests(), own.index());
+        // The answer is `None` if the replica's release can't give any.
+        let mut answers = BTreeMap::from([(self.siblings.own, Some(own.clone()))]);
+        let (begun, mut pause) = (Instant::now(), FIRST_PAUSE);
+        loop {
+            let voters = self.siblings.voters();
+            let missing = Vec::from_iter(voters.iter().copied().filter(|id| !answers.contains_key(id)));
+            let is_final = missing.is_empty() || begun.elapsed() > PATIENCE;
+            answers.extend(self.checksums(missing, ReplicaRequest::Checksum { index }).await);
+            let known = Vec::from_iter(voters.iter().filter_map(|id| answers.get(id)?.as_ref()));
+            match judge(own, &known, voters.len()) {
+                // An earlier release doesn't find out that it is wrong, so a difference from such a leader must still be reported.
+                Finding::Right if answers.values().any(Option::is_none) => return,
+                Finding::Right => return digests.confirm(index),
+                // Programs with other types may hash the same state differently.
+                Finding::Wrong if digests.are_conclusive() && node.versions.are_equal(&node.changes) => {
+                    return self.condition.outvote(verdict(&format!("after entry {index}")));
+                }
+                Finding::Wrong => digests.report(index),
+                Finding::Open => {}
+            }
+            let due = Instant::now() + pause;
+            while Instant::now() < due {
+                if is_final || self.condition.is_wrong() || self.condition.is_suspect() || digests.has_new() {
+                    return;
+                }
+                sleep(pause.min(self.tick())).await;
+            }
+            pause = LONGEST_PAUSE.min(pause * 2);
+        }
+    }
+
+    /// Whether the leader's state may be wrong too, according to the first comparison after `committed`. A copy of it could outvote the right one.
+    pub(super) async fn is_disputed(&self, leader: NodeId, committed: u64) -> bool {
+        let (begun, mut retry) = (Instant::now(), Retry::within(PATIENCE / 6));
+        let newest = loop {
+            let answers = self.checksums(vec![leader], ReplicaRequest::NewestChecksum).await;
+            match answers.into_iter().find_map(|(_, digest)| digest) {
+                Some(digest) if digest.index() > committed => break digest,
+                _ if self.replica.handle.status().leader == Some(leader) && retry.pause().await => {}
+                _ => return true,
+            }
+        };
+        // A voter that takes much longer than the leader is down or stalled, and has no say.
+        let (voters, mut retry) = (self.siblings.voters(), Retry::within(begun.elapsed() + self.tick() * 4));
+        let others =
+            Vec::from_iter(voters.iter().copied().filter(|id| ![leader, self.siblings.own].contains(id)));
+        loop {
+            let answers =
+                self.checksums(others.clone(), ReplicaRequest::Checksum { index: newest.index() }).await;
+            let count = |outcome| {
+                answers
+                    .iter()
+                    .filter(|(_, it)| it.as_ref().and_then(|it| newest.matches(it)) == Some(outcome))
+                    .count()
+            };
+            if is_majority(1 + count(true), voters.len()) {
+                return false;
+            }
+            if answers.len() == others.len() || !retry.pause().await {
+                return count(false) > 0;
+            }
+        }
+    }
+
+    async fn checksums(&self, voters: Vec<NodeId>, request: ReplicaRequest) -> Vec<(NodeId, Option<Digest>)> {
+        let responses = self.siblings.ask(voters, request).await;
+        let read = |(id, response)| match response {
+            Response::Done(reply) => Some((id, minicbor_serde::from_slice(&reply).ok())),
+            Response::Unsupported(_) => Some((id, None)),
+            _ => None,
+        };
+        responses.into_iter().filter_map(read).collect()
+    }
+
+    /// Lets the leader begin a comparison, because another program has written to the database. Returns whether it has begun.
+    pub(super) async fn ask_for_comparison(&self) -> bool {
+        if !self.replica.stored.may_compare_early(EARLY_INTERVAL) {
+            return false;
+        }
+        self.condition.clear_suspicion();
+        if self.begin_comparison().await.is_temporary() {
+            self.condition.suspect();
+            return false;
+        }
+        tracing::warn!(
+            group = self.group(),
+            "another program has written to the database; comparing the replicas"
+        );
+        self.replica.stored.note_early_comparison();
+        true
+    }
+
+    /// Lets the leader write a comparison to the log.
+    pub(super) async fn begin_comparison(&self) -> Response {
+        let (status, limit) = (self.replica.handle.status(), self.supervisor.node.election_timeout * 4);
+        let begin = async {
+            match status.leader {
+                Some(leader) if leader == status.id => {
+                    match self.replica.handle.propose(check_request()).await {
+                        Ok(reply) => Response::Done(reply),
+                        Err(error) => Response::NotDone(error.to_string()),
+                    }
+                }
+                leader => match leader.and_then(|id| self.siblings.get(id)) {
+                    Some(leader) => leader.request(Request::Replica(ReplicaRequest::Compare)).await,
+                    None => Response::NotDone("there is no leader".to_owned()),
+                },
+            }
+        };
+        timeout(limit, begin).await.unwrap_or_else(|_| Response::InDoubt("the leader is busy".to_owned()))
+    }
+}
+
+/// `known` are the checksums of some of the `voters`. One replica alone never outvotes another.
+fn judge(own: &Digest, known: &[&Digest], voters: usize) -> Finding {
+    let count = |one: &Digest| known.iter().filter(|other| one.matches(other) == Some(true)).count();
+    let prevails = |other: &&Digest| count(other) > 1 && is_majority(count(other), voters);
+    if is_majority(count(own), voters) {
+        Finding::Right
+    } else if known.iter().copied().filter(prevails).any(|other| own.matches(other) == Some(false)) {
+        Finding::Wrong
+    } else {
+        Finding::Open
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn digest((version, checksum): (u32, u32)) -> Digest {
+        let state = serde_json::json!({ "checksum": checksum, "layouts": [] });
+        serde_json::from_value(serde_json::json!({ "index": 9, "version": version, "state": state })).unwrap()
+    }
+
+    #[test]
+    fn only_a_majority_of_comparable_checksums_decides() {
+        let (a, b, c, upgraded) = ((0, 1), (0, 2), (0, 3), (1, 2));
+        for (known, voters, expected) in [
+            (&[a][..], 1, Finding::Right),
+            (&[a, a], 3, Finding::Right),
+            (&[a, b, b], 3, Finding::Wrong),
+            (&[b, b], 3, Finding::Wrong),
+            (&[b], 1, Finding::Open),
+            (&[a, b], 2, Finding::Open),
+            (&[a, b, c], 3, Finding::Open),
+            (&[a, b, b], 5, Finding::Open),
+            (&[a, upgraded, upgraded], 3, Finding::Open),
+        ] {
+            let digests = Vec::from_iter(known.iter().copied().map(digest));
+            assert_eq!(
+                judge(&digest(a), &Vec::from_iter(&digests), voters),
+                expected,
+                "{known:?} of {voters}"
+            );
+        }
+    }
+}

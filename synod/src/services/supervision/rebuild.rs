@@ -1,0 +1,125 @@
+//! Replaces a wrong state by the leader's, while the replica keeps storing the log and voting.
+//!
+//! The replica's own snapshot may be wrong too. So it fetches the leader's state as a backup does, and stores that as its latest snapshot. The
+//! restore from there moves the wrong state to the quarantine.
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use metrics::counter;
+use synod_node::internal::{Part, install};
+use synod_node::{Consistency, SnapshotError};
+use synod_service::internal::last_command;
+use synod_transport::ids::LogIndex;
+use tokio::time::sleep;
+
+use super::{LONGEST_PAUSE, Supervised};
+use crate::base::message::backup::Chunk;
+use crate::base::metrics::REBUILDS;
+use crate::base::retry::Retry;
+use crate::net::rpc::Response;
+use crate::replica::metrics::labels;
+use crate::services::admin::AdminError;
+use crate::services::backup::transfer::Transfer;
+use crate::storage::outvoted::Outvoted;
+
+/// Why an attempt has failed.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error("no other replica leads")]
+    NoLeader,
+    #[error("the leader writes no entry: {0}")]
+    NoEntry(Response),
+    #[error("the leader's state isn't newer than this replica's")]
+    NotNewer,
+    #[error(
+        "the leader's state may be wrong too, because its checksum is missing or differs from another voter's"
+    )]
+    Disputed,
+    #[error(transparent)]
+    Transfer(#[from] AdminError),
+    #[error(transparent)]
+    Store(#[from] SnapshotError),
+}
+
+impl Supervised {
+    /// Returns once the state is right again.
+    pub(super) async fn rebuild(&self) {
+        let through = self.await_stall().await;
+        self.remember(Some(through)).await;
+        let (location, key) = (self.supervisor.location.clone(), self.key);
+        self.condition.allow_rebuild(through, Box::new(move |state| location.keep_state(key, state)));
+        let mut pause = self.tick();
+        // A snapshot that the leader sends by itself does as well.
+        while self.condition.awaits_snapshot() {
+            let Err(why) = self.fetch(through).await else { break };
+            if !matches!(why, Failure::NoLeader) {
+                tracing::warn!(group = self.group(), "the replica can't be rebuilt yet: {why}");
+            }
+            sleep(pause).await;
+            pause = LONGEST_PAUSE.min(pause * 2);
+        }
+        // The driver repeats a restore that fails, and reports the cause.
+        while self.condition.awaits_snapshot() {
+            sleep(self.tick()).await;
+        }
+        self.remember(None).await;
+        tracing::warn!(group = self.group(), "the replica was rebuilt from the leader's state");
+        counter!(REBUILDS, labels(self.supervisor.node.identity)).increment(1);
+    }
+
+    /// Returns the last entry that the wrong state or its snapshot includes.
+    async fn await_stall(&self) -> u64 {
+        let (handle, mut retry) = (&self.replica.handle, Retry::forever());
+        // An idle replica finds out with its next read.
+        while handle.read(Consistency::Stale, |_| ()).await.is_ok() || handle.status().stalled.is_none() {
+            retry.pause().await;
+        }
+        handle.status().applied_index.get().max(self.replica.stored.snapshot_index())
+    }
+
+    async fn remember(&self, through: Option<u64>) {
+        // A damaged database is found again after a restart, and its operator may have replaced it.
+        if through.is_some() && !self.condition.is_outvoted() {
+            return;
+        }
+        let key = self.key.map_or(0, |key| key.0);
+        if let Err(error) = self.supervisor.record.with(move |it| Outvoted::store(it, key, through)).await {
+            tracing::warn!(group = self.group(), %error, "cannot record whether the replica's state is wrong");
+        }
+    }
+
+    /// Stores the leader's state as this replica's snapshot. It must have a later command than `through`.
+    async fn fetch(&self, through: u64) -> Result<(), Failure> {
+        let handle = &self.replica.handle;
+        let id = handle.status().leader.ok_or(Failure::NoLeader)?;
+        let leader = self.siblings.get(id).ok_or(Failure::NoLeader)?;
+        let committed = handle.status().commit_index.get().max(through);
+        // An idle group needs a further entry. A leader of an earlier release can't add one, but may get a command.
+        match self.begin_comparison().await {
+            Response::Done(_) if self.is_disputed(id, committed).await => return Err(Failure::Disputed),
+            Response::Done(_) | Response::Unsupported(_) => {}
+            response => return Err(Failure::NoEntry(response)),
+        }
+        let mut transfer = Transfer::begin(Arc::new(leader), false, self.tick() * 4).await?;
+        let (mut start, mut checksum) = (BytesMut::new(), None);
+        while checksum.is_none() && last_command(&start).is_none() {
+            let chunk = transfer.next().await?;
+            start.extend_from_slice(&chunk.bytes);
+            checksum = chunk.checksum;
+        }
+        let index = last_command(&start).filter(|last| *last > through).ok_or(Failure::NotNewer)?;
+        let mut part = Part { index: LogIndex::new(index), offset: 0, bytes: start.freeze(), checksum };
+        let mut retry = Retry::within(self.tick() * 4);
+        while handle.status().commit_index < part.index && retry.pause().await {}
+        loop {
+            let (offset, is_last) = (part.offset + part.bytes.len() as u64, part.checksum.is_some());
+            install(handle, part.clone()).await?;
+            if is_last {
+                return Ok(());
+            }
+            let Chunk { bytes, checksum, .. } = transfer.next().await?;
+            part = Part { offset, bytes, checksum, ..part };
+        }
+    }
+}

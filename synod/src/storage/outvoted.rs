@@ -1,0 +1,43 @@
+//! Remembers the replicas whose state differs from that of the majority, so that a restart doesn't let them serve again.
+
+use std::collections::BTreeMap;
+
+use synod_service::internal::Feed;
+use synod_transport::ids::LogIndex;
+use synod_transport::store::StoreError;
+
+use super::record::NodeRecord;
+
+/// The name of the record.
+const OUTVOTED: &str = "outvoted";
+
+/// The last entry that each such replica has applied, by the replica's key. The default group's key is zero.
+#[derive(Clone, Default)]
+pub(crate) struct Outvoted(BTreeMap<u64, u64>);
+
+impl Outvoted {
+    pub(crate) fn load(record: &NodeRecord) -> Result<Self, StoreError> {
+        Ok(Self(record.identity.get(OUTVOTED)?.unwrap_or_default()))
+    }
+
+    /// Adds a replica, or with `None` removes it.
+    pub(crate) fn store(record: &mut NodeRecord, key: u64, applied: Option<u64>) -> Result<(), StoreError> {
+        let Self(mut all) = Self::load(record)?;
+        all.remove(&key);
+        all.extend(applied.map(|applied| (key, applied)));
+        record.set(OUTVOTED, Some(&all).filter(|it| !it.is_empty()))
+    }
+
+    /// Condemns a replica that starts, unless its snapshot and any database are from after the verdict.
+    pub(crate) fn condemn(&self, key: u64, snapshot: LogIndex, feed: &Feed) {
+        let is_older = |through: &u64| snapshot.get() <= *through || (1..=*through).contains(&feed.applied());
+        if self.0.get(&key).is_some_and(is_older) {
+            feed.condition().outvote(verdict("before this node restarted"));
+        }
+    }
+}
+
+/// The cause of the stall.
+pub(crate) fn verdict(when: &str) -> String {
+    format!("its state differed from that of the majority {when}; it is being rebuilt from the leader's")
+}

@@ -1,0 +1,14 @@
+//! For the crate `synod` only. It may change in any release.
+
+use crate::error::SnapshotError;
+use crate::handle::Handle;
+pub use crate::request::Part;
+
+/// Stores the next part of another replica's state. After the last part, that state is the latest snapshot, and the service is restored from it.
+/// Use it while the service is stalled, so that it takes no snapshot of its own.
+///
+/// # Errors
+/// If the store fails, or this node doesn't have the entry at which the state ends. Begin again then.
+pub async fn install<V>(handle: &Handle<V>, part: Part) -> Result<(), SnapshotError> {
+    handle.ask_store(Some(part)).await.map(drop)
+}

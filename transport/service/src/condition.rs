@@ -1,0 +1,139 @@
+//! Whether a replica's state can be trusted. The replica, its database and its node share this.
+//!
+//! A state is *wrong* once it has turned out to be damaged, or to differ from that of the majority. Its replica then stalls, until a snapshot from
+//! another replica has replaced the state.
+
+use core::fmt;
+use core::sync::atomic::AtomicBool;
+use core::sync::atomic::Ordering::Relaxed;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use synod_transport::service::Frozen;
+
+use crate::digest::Digests;
+
+/// Keeps a wrong state for the operator: a frozen one, or without that the directory of a database that was closed.
+pub type Keeper = Box<dyn FnMut(Option<Frozen>) -> io::Result<()> + Send>;
+
+/// What is known about one replica's state. Clones refer to the same.
+#[derive(Clone, Default)]
+pub struct Condition(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    /// Whether `verdict` is set. This copy lets the replica skip the mutex.
+    is_wrong: AtomicBool,
+    is_suspect: AtomicBool,
+    verdict: Mutex<Option<Verdict>>,
+    digests: Digests,
+}
+
+struct Verdict {
+    reason: String,
+    is_outvoted: bool,
+    /// A snapshot with a later command than this one is from another replica. `None` until the node has said so.
+    through: Option<u64>,
+    /// `None` once the wrong state is kept.
+    keeper: Option<Keeper>,
+}
+
+impl Condition {
+    /// The latest checksums of the state.
+    pub fn digests(&self) -> &Digests {
+        &self.0.digests
+    }
+
+    /// Asks for an early comparison, because another program has written to the database.
+    pub fn suspect(&self) {
+        self.0.is_suspect.store(true, Relaxed);
+    }
+
+    /// Whether such a comparison is still due.
+    pub fn is_suspect(&self) -> bool {
+        self.0.is_suspect.load(Relaxed)
+    }
+
+    /// Notes that such a comparison is about to begin.
+    pub fn clear_suspicion(&self) {
+        self.0.is_suspect.store(false, Relaxed);
+    }
+
+    /// Declares that the state differs from that of the majority.
+    pub fn outvote(&self, reason: String) {
+        self.condemn(reason, true);
+    }
+
+    /// Declares that the database is damaged.
+    pub fn report_damage(&self, reason: String) {
+        self.condemn(reason, false);
+    }
+
+    /// Whether the state is wrong although it may look intact.
+    pub fn is_outvoted(&self) -> bool {
+        self.lock().as_ref().is_some_and(|it| it.is_outvoted)
+    }
+
+    /// Whether the replica must not serve.
+    pub fn is_wrong(&self) -> bool {
+        self.0.is_wrong.load(Relaxed)
+    }
+
+    /// Lets a snapshot replace the wrong state, if it has a later command than `through`.
+    pub fn allow_rebuild(&self, through: u64, keeper: Keeper) {
+        if let Some(verdict) = &mut *self.lock() {
+            (verdict.through, verdict.keeper) = (Some(through), Some(keeper));
+        }
+    }
+
+    /// Whether such a snapshot is still missing. A state that turns out to be wrong again needs another [`allow_rebuild`](Self::allow_rebuild).
+    pub fn awaits_snapshot(&self) -> bool {
+        self.lock().as_ref().is_some_and(|it| it.through.is_some())
+    }
+
+    /// Why the state is wrong, if it is.
+    pub(crate) fn reason(&self) -> Option<String> {
+        self.is_wrong().then(|| Some(self.lock().as_ref()?.reason.clone())).flatten()
+    }
+
+    /// Whether a snapshot with this last command replaces a wrong state.
+    pub(crate) fn is_rebuilt_by(&self, last: u64) -> bool {
+        self.lock().as_ref().and_then(|it| it.through).is_some_and(|through| last > through)
+    }
+
+    /// Runs `keep` with the keeper, unless that has succeeded before.
+    pub(crate) fn keep_once(&self, keep: &mut dyn FnMut(&mut Keeper) -> io::Result<()>) -> io::Result<()> {
+        // Don't hold the lock meanwhile, because a database may report damage.
+        let Some(mut keeper) = self.lock().as_mut().and_then(|it| it.keeper.take()) else { return Ok(()) };
+        let kept = keep(&mut keeper);
+        if let Some(verdict) = self.lock().as_mut().filter(|_| kept.is_err()) {
+            verdict.keeper = Some(keeper);
+        }
+        kept
+    }
+
+    /// Notes that the state was rebuilt.
+    pub(crate) fn acquit(&self) {
+        let mut verdict = self.lock();
+        *verdict = None;
+        self.0.is_wrong.store(false, Relaxed);
+        self.clear_suspicion();
+    }
+
+    /// The first verdict stays.
+    fn condemn(&self, reason: String, is_outvoted: bool) {
+        let mut verdict = self.lock();
+        verdict.get_or_insert(Verdict { reason, is_outvoted, through: None, keeper: None });
+        self.0.is_wrong.store(true, Relaxed);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Verdict>> {
+        self.0.verdict.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Condition").field(&self.reason()).finish()
+    }
+}

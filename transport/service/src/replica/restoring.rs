@@ -1,0 +1,157 @@
+//! Replaces a replica's state by that of a snapshot.
+
+use std::io::{self, Read};
+
+use synod_transport::service::Service as _;
+use synod_transport::store::StoreError;
+
+use super::Replica;
+use crate::app::App;
+use crate::codec::{EARLIER_MARK, Format, MARK, with_large_stack};
+use crate::condition::Keeper;
+use crate::database::{owner_note, take_owner};
+use crate::snapshot_head::{FORMAT_NOTE, Notes, read_head, read_notes, stream_head};
+use crate::state::Note;
+
+impl<A: App> Replica<A> {
+    pub(super) fn restore_whole(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
+        let (version, last, mut notes) = read_head(snapshot)?;
+        let condition = self.executor.feed.condition().clone();
+        let is_rebuild = condition.is_rebuilt_by(last);
+        if is_rebuild {
+            condition.keep_once(&mut |keeper| self.set_aside(keeper)).map_err(|error| not_kept(&error))?;
+            self.reopen().map_err(|error| not_kept(&error))?;
+        } else if let Some(reason) = condition.reason().filter(|_| self.stored.is_some_and(|it| it > 0)) {
+            // The database would be overwritten before it is kept.
+            return Err(StoreError::Stalled(reason));
+        }
+        // Skip the restore if the database already has the snapshot's last command. Such a snapshot looks newer if it ends with protocol entries.
+        if self.database.is_own && last > 0 && (self.stored, self.last) == (Some(last), last) {
+            return Ok(());
+        }
+        take_owner(&mut notes);
+        let changes = self.stored.map(|_| self.replacement(&notes)).transpose()?;
+        let mut notes = read_notes(notes)?;
+        let restored = self.executor.prepare_restore().and_then(|()| {
+            self.restore_state(version, notes.is_earlier, snapshot)?;
+            changes.map_or(Ok(()), |changes| self.executor.app.commit(last, &changes))
+        });
+        // Allow a retry only for the same version: `App::upgrade` replaces the application itself, which no rollback undoes.
+        self.executor.finish_restore(restored, version == A::VERSION)?;
+        self.extension.restore(core::mem::take(&mut notes.extension))?;
+        self.continue_after(last, notes);
+        if self.stored.is_some() {
+            (self.stored, self.unsaved) = (Some(last), Vec::new());
+            self.take_changes()?;
+        }
+        self.publish_settings();
+        if is_rebuild {
+            condition.acquit();
+        }
+        Ok(())
+    }
+
+    pub(super) fn restore_streamed(&mut self, snapshot: &mut dyn Read, len: u64) -> Result<bool, StoreError> {
+        // A database needs all notes as bytes, and reads the stream itself.
+        if self.stored.is_some() || self.executor.feed.condition().is_wrong() {
+            return self.restore_whole(snapshot).map(|()| true);
+        }
+        let mut snapshot = snapshot.take(len);
+        let Some(mut head) = stream_head(&mut snapshot, A::VERSION, &mut self.extension)? else {
+            return Ok(false);
+        };
+        self.executor.prepare_restore()?;
+        take_owner(&mut head.notes);
+        let (notes, len) = (read_notes(head.notes)?, snapshot.limit());
+        if !self.executor.app.restore_streaming(&mut snapshot, len)? {
+            return Ok(false);
+        }
+        self.executor.finish_restore(Ok(()), false)?;
+        if !head.has_section {
+            self.extension.restore(Vec::new())?;
+        }
+        self.continue_after(head.last, notes);
+        Ok(true)
+    }
+
+    /// Keeps a wrong state for the operator. An SQL application continues with an empty database, because the old one may be damaged.
+    fn set_aside(&mut self, keeper: &mut Keeper) -> io::Result<()> {
+        if !A::IS_SQL_APP || self.database.directory.is_none() {
+            return keeper(Some(self.snapshot().unwrap_or_else(unwritable)));
+        }
+        self.executor.app.close_database();
+        self.database.is_closed = true;
+        keeper(None)
+    }
+
+    /// Opens the empty database. This can fail on a full disk, and is then repeated without keeping anything again.
+    fn reopen(&mut self) -> Result<(), StoreError> {
+        if let Some(directory) = self.database.directory.as_ref().filter(|_| self.database.is_closed) {
+            self.executor.app.open_in(directory)?;
+            self.unsaved.extend(self.database.claimed.as_deref().map(owner_note));
+            self.database.is_closed = false;
+        }
+        Ok(())
+    }
+
+    /// Restores a state that the application's version `version` has written.
+    fn restore_state(
+        &mut self,
+        version: u32,
+        is_earlier: bool,
+        snapshot: &mut dyn Read,
+    ) -> Result<(), StoreError> {
+        let restore = if is_earlier { A::restore_earlier } else { A::restore };
+        if version == A::VERSION {
+            return restore(&mut self.executor.app, snapshot);
+        }
+        let mut state = Vec::new();
+        snapshot.read_to_end(&mut state)?;
+        let as_earlier = || Some([EARLIER_MARK, state.strip_prefix(MARK).filter(|_| is_earlier)?].concat());
+        let upgrade = || A::upgrade(version, &state).or_else(|| A::upgrade(version, &as_earlier()?));
+        if let Some(app) = with_large_stack(|| Ok(upgrade()))? {
+            self.executor.app = app;
+            return self.database.directory.as_ref().map_or(Ok(()), |it| self.executor.app.open_in(it));
+        }
+        let refused = |why: &str| {
+            let own = A::VERSION;
+            StoreError::Fatal(format!(
+                "the snapshot has `App::VERSION` {version}, this program has {own}, and {why}"
+            ))
+        };
+        // Without `upgrade`, accept only a newer state in CBOR: its field names show whether this older program understands all of it.
+        if version < A::VERSION || Format::of(&state)?.0 == Format::Postcard {
+            return Err(refused("`App::upgrade` doesn't convert it"));
+        }
+        restore(&mut self.executor.app, &mut state.as_slice()).map_err(|error| match error {
+            StoreError::Fatal(why) => refused(&why),
+            other => other,
+        })
+    }
+
+    /// Adopts a snapshot's last index, sessions, timers and format.
+    fn continue_after(&mut self, last: u64, Notes { sessions, timers, format, .. }: Notes) {
+        self.executor.feed.restart(last);
+        self.digests().settle(last);
+        (self.last, self.sessions, self.executor.timers, self.format) = (last, sessions, timers, format);
+    }
+
+    /// The changes that replace all notes of the database by these.
+    fn replacement(&mut self, notes: &[Note]) -> Result<Vec<Note>, StoreError> {
+        self.take_changes()?;
+        let sessions = self.sessions.notes()?.into_iter().map(|(key, _)| key);
+        let keys = sessions.chain(self.executor.timers.stored().keys()).chain(self.extension.keys());
+        let mut changes = self.unsaved.clone();
+        changes.extend(keys.chain([FORMAT_NOTE]).map(|key| (key, None)).chain(notes.iter().cloned()));
+        Ok(changes)
+    }
+}
+
+/// Stands for a state that can't be frozen.
+fn unwritable(error: StoreError) -> synod_transport::service::Frozen {
+    Box::new(|_| Err(io::Error::other(error)))
+}
+
+fn not_kept(error: &dyn core::fmt::Display) -> StoreError {
+    StoreError::Stalled(format!("can't set the wrong state aside: {error}"))
+}

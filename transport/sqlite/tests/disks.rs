@@ -1,0 +1,114 @@
+//! Nodes on small file systems of their own, in a container without a writable directory for temporary files.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use synod::testing::MemoryNetwork;
+use synod::{CallError, Client, Node, Replica};
+use synod_kit::output;
+
+use crate::groups::{Db, GROUPS, Select, open, until};
+use crate::nodes::{Hosts, set_timeouts};
+use crate::support::{Plain, app, script};
+
+/// Tells a test that it runs in the container.
+const INSIDE: &str = "SYNOD_TEST_CONTAINER";
+const MOUNTS: &str = "for it in /tmp /var/tmp; do mount -t tmpfs -o ro tmpfs $it; done
+    mount -t tmpfs tmpfs /dev/shm
+    for it in 0 1 2 3 4 5; do mkdir /dev/shm/$it; mount -t tmpfs -o size=64m tmpfs /dev/shm/$it; done
+    cd /tmp";
+
+/// Outside the container, this runs the current test in it and returns false.
+fn is_inside() -> bool {
+    if std::env::var_os(INSIDE).is_some() {
+        return true;
+    }
+    let (mut unshare, test) = (Command::new("unshare"), std::thread::current().name().unwrap().to_owned());
+    // The program is opened first, because a mount may hide it.
+    let run = format!("exec 3< \"$0\"; {MOUNTS}; exec /proc/self/fd/3 --exact \"$1\"");
+    unshare.args(["--user", "--map-root-user", "--mount", "sh", "-ec", &run]);
+    unshare.arg(std::env::current_exe().unwrap()).arg(test);
+    let report = output(unshare.env(INSIDE, "1").env_remove("TMPDIR").env_remove("SQLITE_TMPDIR")).unwrap();
+    assert!(report.contains("1 passed"), "{report}");
+    false
+}
+
+struct Cluster {
+    disks: [PathBuf; 3],
+    nodes: Vec<Node<Replica<Db<Plain>>>>,
+    client: Client<Db<Plain>>,
+}
+
+impl Cluster {
+    /// The table has this many rows of about 500 bytes.
+    async fn with_rows(group: Option<&str>, rows: u32) -> Self {
+        let hosts = Hosts::in_memory(&MemoryNetwork::new(), |it| set_timeouts(it, 1000, 50));
+        let disks =
+            [0, 1, 2].map(|at| PathBuf::from(format!("/dev/shm/{}", 2 * at + usize::from(group.is_some()))));
+        let mut nodes = Vec::new();
+        for (at, disk) in disks.iter().enumerate() {
+            let builder = hosts.builder_in(disk.join("data").into(), at, app());
+            nodes.push(builder.group_kind("sql", app::<Plain>).start(hosts.entry(at)).await.unwrap());
+        }
+        let client = open(&hosts, group).await;
+        let insert = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1000) INSERT INTO t (v) SELECT randomblob(500) FROM n";
+        for _ in 0..rows / 1000 {
+            client.call(&script(&[insert])).await.unwrap();
+        }
+        Self { disks, nodes, client }
+    }
+
+    async fn stop(self) {
+        for node in &self.nodes {
+            node.stop().await;
+        }
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_large_update_needs_no_directory_for_temporary_files() {
+    if !is_inside() {
+        return;
+    }
+    for group in GROUPS {
+        let cluster = Cluster::with_rows(group, 1000).await;
+        let update = script(&["UPDATE t SET v = randomblob(400)", "SELECT sum(length(v)) FROM t"]);
+        assert_eq!(cluster.client.call(&update).await.unwrap(), "400000");
+        cluster.stop().await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn full_disks_refuse_a_large_deletion_with_advice_that_works() {
+    if !is_inside() {
+        return;
+    }
+    for group in GROUPS {
+        let cluster = Cluster::with_rows(group, 10_000).await;
+        let call = async |sql: &str| cluster.client.call(&script(&[sql])).await;
+        for disk in &cluster.disks {
+            // Leave 6 of the reserve's 8 MiB.
+            let ballast = disk.join("ballast");
+            output(Command::new("fallocate").args(["--length=6M"]).arg(&ballast)).unwrap();
+            std::fs::write(disk.join("rest"), vec![1; 64 << 20]).unwrap_err();
+            std::fs::remove_file(ballast).unwrap();
+        }
+        until(async || call("SELECT 1").await.is_err()).await;
+        let refusal = call("DELETE FROM t WHERE k % 2").await;
+        assert!(
+            matches!(&refusal, Err(CallError::Refused(why)) if why.contains("split it up")),
+            "{refusal:?}"
+        );
+        for _ in 0..200 {
+            call("DELETE FROM t WHERE rowid IN (SELECT rowid FROM t WHERE k % 2 LIMIT 15)").await.unwrap();
+        }
+        assert_eq!(
+            cluster.client.ask(&Select("SELECT count(*) FROM t".into())).await.unwrap().unwrap(),
+            "7000"
+        );
+        assert!(cluster.nodes.iter().all(|node| node.handle().status().stalled.is_none()));
+        cluster.stop().await;
+    }
+}

@@ -1,0 +1,114 @@
+//! An existing file becomes the first state of a cluster or a group, and a backup becomes a file.
+
+use std::path::Path;
+use std::time::Duration;
+
+use synod::backup::{self, BackupError};
+use synod::testing::MemoryNetwork;
+use synod::{Client, Protocol};
+use synod_sqlite::Sqlite;
+use synod_sqlite::rusqlite::Connection;
+
+use crate::groups::Db;
+use crate::nodes::{Hosts, set_timeouts};
+use crate::support::{Schema, Script, app, schema, script};
+
+schema!(
+    Shop,
+    "CREATE TABLE items (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT);
+    CREATE UNIQUE INDEX by_name ON items (name);
+    CREATE TABLE prices (item INTEGER REFERENCES items, cents INTEGER, PRIMARY KEY (item)) WITHOUT ROWID;
+    CREATE VIRTUAL TABLE search USING fts5(name);
+    CREATE TRIGGER added AFTER INSERT ON items BEGIN INSERT INTO search (rowid, name) VALUES (new.id, new.name); END;
+    INSERT INTO items (name) VALUES ('sample')",
+    "ALTER TABLE items ADD stock",
+    "ALTER TABLE items ADD colour"
+);
+
+/// Writes a file with the first migration, and with these further statements.
+fn write_file(file: &Path, more: &str) {
+    let rows = "DELETE FROM items; DELETE FROM search; INSERT INTO items (name) VALUES ('tea'), ('milk');
+        DELETE FROM items WHERE name = 'milk'; DELETE FROM search WHERE name = 'milk'; INSERT INTO prices VALUES (2, 350)";
+    let sql = [Shop::SCHEMA, Shop::MIGRATIONS[0], rows, "PRAGMA foreign_keys = OFF", more].join(";");
+    Connection::open(file).unwrap().execute_batch(&sql).unwrap();
+}
+
+fn import(file: &Path, protocol: Protocol) -> Result<backup::BackupInfo, BackupError> {
+    backup::create(file.with_extension("backup"), &Db::<Shop>::from_file(file, 1), protocol)
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_file_is_imported_changed_and_exported() {
+    let hosts = Hosts::on_disk(&MemoryNetwork::new(), |it| set_timeouts(it, 500, 25));
+    let (file, first) = (hosts.path("shop.db"), hosts.path("shop.backup"));
+    write_file(&file, "");
+    import(&file, Protocol::Raft).unwrap();
+    backup::restore(&first, hosts.path(0), |_, _| ()).unwrap();
+    let start = async |at| {
+        hosts.builder(at, app::<Shop>()).group_kind("shop", app::<Shop>).start(hosts.entry(at)).await.unwrap()
+    };
+    let nodes = [start(0).await, start(1).await];
+    nodes[1].locks().try_lock("at once").await.unwrap().release().await;
+    let groups = nodes[1].groups().with_timeout(Duration::from_secs(60));
+    groups.import("other", "shop", &first, |_, _| ()).await.unwrap();
+    groups.import("other", "shop", &first, |_, _| ()).await.unwrap_err();
+
+    let clients: [Client<Db<Shop>>; 2] = [nodes[1].client(), groups.open("other").await.unwrap()];
+    for (client, name) in clients.iter().zip(["jam", "oil"]) {
+        let insert = format!("INSERT INTO items (name, colour) VALUES ('{name}', 'red') RETURNING id");
+        assert_eq!(client.call(&Script { version: 2, ..script(&[&insert]) }).await.unwrap(), "4");
+    }
+    let later = hosts.path("later.backup");
+    nodes[0].admin().backup(&later).await.unwrap();
+    let refusal = groups.import("third", "shop", &later, |_, _| ()).await.unwrap_err();
+    assert!(refusal.to_string().contains("backup::create"), "{refusal}");
+
+    for (group, name) in [(None, "jam"), (Some("other"), "oil")] {
+        let export = || synod_sqlite::export(backup::read_state(&later, group).unwrap(), hosts.path(name));
+        export().unwrap();
+        assert!(export().unwrap_err().to_string().contains("never replaces"));
+        let sql = "SELECT (SELECT group_concat(name) FROM search('tea OR jam OR oil OR sample')), (SELECT sum(cents) FROM prices),
+            (SELECT count(*) FROM sqlite_schema WHERE name GLOB '_synod*'), user_version, integrity_check
+            FROM pragma_user_version, pragma_integrity_check";
+        let found: (String, i64, i64, i64, String) =
+            Connection::open(hosts.path(name)).unwrap().query_row(sql, [], |row| row.try_into()).unwrap();
+        assert_eq!(found, (format!("tea,{name}"), 350, 0, 2, "ok".to_owned()));
+    }
+}
+
+#[test]
+fn a_file_that_does_not_fit_the_schema_is_refused() {
+    for (change, reason) in [
+        ("CREATE TABLE extra (x)", "only the file has the column extra.x"),
+        ("ALTER TABLE items DROP stock", "only the program's schema has the column items.stock"),
+        ("ALTER TABLE prices DROP cents; ALTER TABLE prices ADD cents TEXT", "prices.cents TEXT"),
+        ("DROP TABLE search; CREATE VIRTUAL TABLE search USING fts5(name, tokenize = porter)", "porter"),
+        ("DROP INDEX by_name; INSERT INTO items (name) VALUES ('tea')", "UNIQUE constraint failed"),
+        ("INSERT INTO prices VALUES (7, 1)", "missing rows of items"),
+        ("INSERT INTO items (id) VALUES (9223372036854775807)", "random rowids"),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("shop.db");
+        write_file(&file, change);
+        let error = import(&file, Protocol::Raft).unwrap_err().to_string();
+        assert!(error.contains(reason), "{change}: {error}");
+        assert_eq!(directory.path().read_dir().unwrap().count(), 1);
+    }
+}
+
+#[test]
+fn a_failed_export_leaves_no_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let error =
+        synod_sqlite::export(&b"another kind of state"[..], directory.path().join("out.db")).unwrap_err();
+    assert!(error.to_string().contains("isn't from"), "{error}");
+    assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+    let mut node = Sqlite::<crate::support::Scripts<Shop>>::from_file("shop.db", 0);
+    assert!(
+        synod::State::open_in(&mut node, directory.path())
+            .unwrap_err()
+            .to_string()
+            .contains("backup::create")
+    );
+}
