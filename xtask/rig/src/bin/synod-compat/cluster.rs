@@ -1,4 +1,4 @@
-//! Three `synod-kv` or `synod-shards` processes on the loopback interface, each of either version.
+//! Three processes of an example on the loopback interface, each of either version.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -11,6 +11,8 @@ use synod_kit::{Wait, output};
 
 /// The example with groups. One program is both its server and its client.
 pub(crate) const SHARDS: &str = "synod-shards";
+/// The example with timers, and an SQLite database in each group.
+pub(crate) const BOOKING: &str = "synod-booking";
 /// The timeout is only reached if something is broken.
 pub(crate) const WAIT: Wait = Wait::within(Duration::from_secs(180)).every(Duration::from_millis(50));
 
@@ -101,6 +103,16 @@ impl Cluster {
     pub(crate) fn spawn_shards(&mut self, node: &Node, programs: &Path) -> Result<()> {
         let mut command = Command::new(programs.join(SHARDS));
         command.arg("serve").arg(&node.data).args([node.address.to_string(), addresses(&self.nodes)]);
+        self.processes.start(node.id - 1, command)
+    }
+
+    pub(crate) fn spawn_booking(&mut self, node: &Node, programs: &Path) -> Result<()> {
+        let mut command = Command::new(programs.join(BOOKING));
+        command.arg(&node.data).args([
+            node.http.to_string(),
+            node.address.to_string(),
+            addresses(&self.nodes),
+        ]);
         self.processes.start(node.id - 1, command)
     }
 

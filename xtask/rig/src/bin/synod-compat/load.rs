@@ -22,6 +22,8 @@ pub(crate) enum Writer<'a> {
     Program(&'a Path, &'a [Node]),
     /// With the `synod-shards` in this directory, which has no versions.
     Shards(&'a Path, &'a [Node]),
+    /// Through the `synod-booking` on one node. A key names a venue and a seat, and the version is the id of its hold.
+    Booking(&'a Node),
 }
 
 impl Writer<'_> {
@@ -38,6 +40,13 @@ impl Writer<'_> {
                 .trim_start_matches("version ")
                 .parse()?),
             Self::Shards(programs, nodes) => shards_client(programs, nodes, "put", &[key, key]).map(|_| 0),
+            Self::Booking(node) => {
+                let (venue, seat) = key.split_once('-').context("no seat")?;
+                Ok(node
+                    .request(&format!("POST /{venue}/seats/{seat}/hold"), key.as_bytes())?
+                    .ok()?
+                    .parse()?)
+            }
         }
     }
 }
@@ -100,6 +109,17 @@ impl<'a> Load<'a> {
         for (_, key, _) in acknowledged.iter() {
             let value = WAIT.eventually("a read", || shards_client(programs, nodes, "get", &[key]))?;
             ensure!(value.trim() == key, "the key {key} has the value {value:?}");
+        }
+        Ok(acknowledged.len())
+    }
+
+    /// Checks that the venues have every acknowledged hold, and returns their number.
+    pub(crate) fn verify_holds(&self, node: &Node) -> Result<usize> {
+        let acknowledged = self.acknowledged();
+        for (venue, key, hold) in acknowledged.iter() {
+            let confirm = || node.request(&format!("POST /{venue}/holds/{hold}/confirm"), b"")?.ok();
+            WAIT.eventually("a confirmation", confirm)
+                .with_context(|| format!("the hold on {key} is lost"))?;
         }
         Ok(acknowledged.len())
     }

@@ -7,6 +7,7 @@ use std::{env, fs};
 use anyhow::{Context as _, Result};
 
 use crate::cargo::{Workspace, api_file, output};
+use crate::cluster::BOOKING;
 
 pub(crate) const LATEST: &str = "2078c7b4";
 /// The releases that allow a rolling upgrade. 9390a1f has another handshake.
@@ -40,6 +41,11 @@ pub(crate) fn programs(root: &Path, commit: &str) -> Result<PathBuf> {
     packages.extend(WITH_GROUPS.contains(&commit).then_some("synod-shards"));
     let files = packages.iter().copied().chain(["synod-kv-client"]).map(String::from);
     cached(commit, "bin", files, || extract(root, commit)?.build_release(&packages))
+}
+
+/// The directory with the latest release's `synod-booking`.
+pub(crate) fn booking(root: &Path) -> Result<PathBuf> {
+    cached(LATEST, "booking", [BOOKING.to_owned()], || extract(root, LATEST)?.build_release(&[BOOKING]))
 }
 
 /// The directory with the latest release's API. Its format depends on the toolchain.

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, anyhow, ensure};
 
 use crate::cargo::Workspace;
-use crate::cluster::{Cluster, Node, SHARDS, WAIT, client};
+use crate::cluster::{BOOKING, Cluster, Node, SHARDS, WAIT, client};
 use crate::load::{Load, Writer};
 use crate::release;
 
@@ -14,6 +14,8 @@ const BULK_BYTES: usize = 256 << 10;
 const MOST_BULK_WRITES: usize = 2000;
 /// Rounds of writes before the first upgrade. That is enough for the release to create all 16 groups of `synod-shards`, or nearly all.
 const GROUP_ROUNDS: usize = 12;
+/// More than a writer can hold during one upgrade.
+const SEATS: u16 = 10_000;
 
 pub(crate) fn check(root: &Path) -> Result<bool> {
     let workspace = Workspace::open(root)?;
@@ -33,7 +35,8 @@ pub(crate) fn check(root: &Path) -> Result<bool> {
             return Ok(false);
         }
     }
-    Ok(true)
+    let (old, new) = (release::booking(root)?, workspace.build(BOOKING)?);
+    passes(&format!("{} with SQLite", release::LATEST), "raft", |cluster| run_sqlite(cluster, &old, &new))
 }
 
 /// Runs one upgrade in a new folder, which is kept if it fails.
@@ -73,6 +76,34 @@ fn run_groups(mut cluster: Cluster, old: &Path, new: &Path) -> Result<usize> {
     nodes.iter().try_for_each(|node| cluster.kill(node))?;
     [first, second].into_iter().try_for_each(|node| cluster.spawn_shards(node, new))?;
     load.verify_shards(new, &nodes)
+}
+
+/// The same steps with databases and timers. In the end each node is down once, so that no single replica answers for all.
+fn run_sqlite(mut cluster: Cluster, old: &Path, new: &Path) -> Result<usize> {
+    let nodes = cluster.nodes.clone();
+    let [first, second, third] = nodes.as_slice() else { return Err(anyhow!("three nodes are needed")) };
+    nodes.iter().try_for_each(|node| cluster.spawn_booking(node, old))?;
+    WAIT.eventually("a ready node", || first.request("GET /absent/reports", b""))?;
+    for venue in 0..nodes.len() {
+        first.request(&format!("POST /{venue}/open/{SEATS}"), b"")?.ok()?;
+    }
+    let load = Load::new(nodes.iter().map(Writer::Booking).collect());
+    let mut replace = |node: &Node, programs: &Path, witness: &Node| {
+        println!("{}", describe(node, programs == old));
+        cluster.kill(node)?;
+        load.verify_holds(witness)?;
+        cluster.spawn_booking(node, programs)?;
+        load.wait_for_writes()
+    };
+    load.during(|| {
+        load.wait_for_writes()?;
+        let upgrade = [(first, new), (second, new), (first, old), (third, new), (first, new)];
+        for (node, programs) in upgrade.into_iter().chain(nodes.iter().map(|node| (node, new))) {
+            replace(node, programs, if node.id == first.id { second } else { first })?;
+        }
+        Ok(())
+    })?;
+    load.verify_holds(third)
 }
 
 fn describe(node: &Node, is_old: bool) -> String {
