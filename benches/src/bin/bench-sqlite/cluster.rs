@@ -1,6 +1,6 @@
 //! The processes of one cluster, as the benchmark sees them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(crate) struct Cluster {
     nodes: Vec<Piped>,
+    /// The build of this benchmark that the Synod nodes run. `None` for this one.
+    program: Option<PathBuf>,
     /// The address of the first Synod node.
     seed: Option<String>,
     /// How many rows every node must have.
@@ -37,7 +39,12 @@ impl Cluster {
 
     /// Starts three Synod nodes.
     pub(crate) fn synod(data: &Path, flags: &[&str]) -> Result<Self> {
-        let mut cluster = Self::default();
+        Self::synod_of(None, data, flags)
+    }
+
+    /// The same with another build of this benchmark.
+    pub(crate) fn synod_of(program: Option<PathBuf>, data: &Path, flags: &[&str]) -> Result<Self> {
+        let mut cluster = Self { program, ..Self::default() };
         for _ in 0..3 {
             cluster.add_synod(data, flags)?;
         }
@@ -47,7 +54,7 @@ impl Cluster {
     /// Starts another Synod node, and returns its report once it has all rows.
     pub(crate) fn add_synod(&mut self, data: &Path, flags: &[&str]) -> Result<Report> {
         let address = free_addresses(1)?.concat();
-        let mut command = Command::new(std::env::current_exe()?);
+        let mut command = Command::new(self.program.clone().map_or_else(std::env::current_exe, Ok)?);
         command.arg("node").arg(data.join(self.nodes.len().to_string())).arg(&address).args(flags);
         let mut node = Piped::start(command.args(self.seed.iter().flat_map(|seed| ["--join", seed])))?;
         let rows = ask(&mut node, Request::default())?.rows;

@@ -1,4 +1,4 @@
-//! Applications in SQLite: inserts next to hiqlite, the memory of a node that joins, and the cost of pending timers.
+//! Applications in SQLite: inserts next to hiqlite, the memory of a node that joins, and the cost of pending timers and of a long query.
 
 mod cluster;
 mod node;
@@ -28,11 +28,14 @@ struct Args {
     #[command(flatten)]
     effort: Effort,
     /// Only these parts.
-    #[arg(long, value_parser = ["inserts", "join", "timers", "replica"])]
+    #[arg(long, value_parser = ["inserts", "join", "timers", "query", "against", "replica"])]
     only: Vec<String>,
     /// The size of the database that a node joins. The disk needs five times as much.
     #[arg(long, default_value_t = 500)]
     database_mb: u32,
+    /// Also compare the inserts with those of another build of `bench-sqlite`.
+    #[arg(long, value_name = "PROGRAM")]
+    against: Option<PathBuf>,
     #[command(subcommand)]
     role: Option<Role>,
 }
@@ -56,10 +59,24 @@ fn main() -> Result<()> {
         anyhow::Ok(())
     };
     let quick = args.effort.quick;
-    let timers = if quick { 10_000 } else { 1_000_000 };
+    let (timers, rounds) = if quick { (10_000, 1) } else { (1_000_000, 41) };
     part("inserts", &|data| inserts(data, args.effort))?;
     part("join", &|data| join(data, if quick { 20 } else { args.database_mb }))?;
-    part("timers", &|data| with_pending_timers(data, timers, if quick { 1 } else { 41 }))?;
+    part("timers", &|data| with_pending_timers(data, timers, rounds))?;
+    let start = |data: &Path, name, flags| Cluster::synod(&data.join(name), flags);
+    part("query", &|data| {
+        let pair = [start(data, "alone", &[])?, start(data, "beside", &["--long-query"])?];
+        compare(&Row::new("query", "insert beside a long query"), pair, rounds)
+    })?;
+    if let Some(program) = &args.against {
+        part("against", &|data| {
+            let pair = [
+                Cluster::synod_of(Some(program.clone()), &data.join("other"), &[])?,
+                start(data, "this", &[])?,
+            ];
+            compare(&Row::new("against", "insert in this build"), pair, rounds)
+        })?;
+    }
     part("replica", &|data| timers::measure(data, timers, if quick { 3 } else { 101 }))
 }
 
@@ -93,28 +110,34 @@ fn inserts(data: &Path, effort: Effort) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// Compares a cluster that has pending timers with one that has none. The host's speed drifts by more than they differ, so the rounds are short.
+/// Compares a cluster that has pending timers with one that has none.
 fn with_pending_timers(data: &Path, timers: u32, rounds: usize) -> Result<Vec<Figure>> {
     let (mut figures, timers) = (Vec::new(), timers.to_string());
     for (name, flags) in [("insert", &[][..]), ("insert, set a timer", &["--sets-timers"])] {
         let start =
             |count| Cluster::synod(&data.join(name).join(count), &[flags, &["--timers", count]].concat());
-        let (mut none, mut pending) = (start("0")?, start(&timers)?);
-        for callers in CALLERS {
-            let request = Request { callers, time: Duration::from_millis(200) };
-            let (mut times, mut cpu) = (Vec::new(), Vec::new());
-            for round in 0..rounds {
-                let (without, with) = match round % 2 {
-                    0 => (none.round(request)?, pending.round(request)?),
-                    _ => pending.round(request).and_then(|with| Ok((none.round(request)?, with)))?,
-                };
-                times.push(without.0 / with.0);
-                cpu.push(with.1 / without.1);
-            }
-            let row = Row::new("timers", name).with("callers", callers);
-            figures.push(row.figure("more time", (median(&times) - 1.0) * 100.0, "%"));
-            figures.push(row.figure("more CPU", (median(&cpu) - 1.0) * 100.0, "%"));
+        figures.extend(compare(&Row::new("timers", name), [start("0")?, start(&timers)?], rounds)?);
+    }
+    Ok(figures)
+}
+
+/// How much more an insert costs in the second cluster. The host's speed drifts by more than they differ, so the rounds are short.
+fn compare(row: &Row, [mut base, mut other]: [Cluster; 2], rounds: usize) -> Result<Vec<Figure>> {
+    let mut figures = Vec::new();
+    for callers in CALLERS {
+        let request = Request { callers, time: Duration::from_millis(200) };
+        let (mut times, mut cpu) = (Vec::new(), Vec::new());
+        for round in 0..rounds {
+            let (without, with) = match round % 2 {
+                0 => (base.round(request)?, other.round(request)?),
+                _ => other.round(request).and_then(|with| Ok((base.round(request)?, with)))?,
+            };
+            times.push(without.0 / with.0);
+            cpu.push(with.1 / without.1);
         }
+        let row = row.clone().with("callers", callers);
+        figures.push(row.figure("more time", (median(&times) - 1.0) * 100.0, "%"));
+        figures.push(row.figure("more CPU", (median(&cpu) - 1.0) * 100.0, "%"));
     }
     Ok(figures)
 }

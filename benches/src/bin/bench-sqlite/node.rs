@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
-use synod::{App, Client, Consistency, Node, Replica, Start, TimerId};
+use synod::{App, Client, Consistency, Node, Queries, Query, Replica, Start, TimerId};
 use synod_sqlite::{Context, Error, SqlApp, Sqlite, Transaction};
 
 use crate::workload::{self, COUNT, Database, INSERT, Order, SCHEMA, scramble};
@@ -56,6 +56,24 @@ impl SqlApp for Orders {
         }
         Ok(())
     }
+
+    fn queries(queries: &mut Queries<Sqlite<Self>>) {
+        queries.add::<Endless>();
+    }
+}
+
+/// Keeps a core busy and a read transaction open until its caller has gone.
+#[derive(Serialize, Deserialize)]
+struct Endless;
+
+impl Query<Sqlite<Orders>> for Endless {
+    const NAME: &str = "endless";
+    type Reply = Result<i64, Error>;
+
+    fn run(self, orders: &Sqlite<Orders>) -> Self::Reply {
+        let sql = "WITH RECURSIVE n (i) AS (SELECT max(id) FROM orders UNION ALL SELECT i FROM n) SELECT count(*) FROM n";
+        orders.read()?.query_row(sql, [], |row| row.get(0))
+    }
 }
 
 pub(crate) fn add_timers<A: App>(cx: &mut synod::Context<A>, command: &A::Command) {
@@ -87,6 +105,9 @@ pub(crate) struct Args {
     /// Each insert also sets a timer, and cancels the previous one.
     #[arg(long)]
     sets_timers: bool,
+    /// An endless query runs beside the inserts.
+    #[arg(long)]
+    long_query: bool,
     /// In a new cluster, first set this many timers.
     #[arg(long, default_value_t = 0)]
     timers: u32,
@@ -122,7 +143,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         }
     }
     let insert = if args.sets_timers { Command::InsertWithTimer } else { Command::Insert };
-    workload::serve(Synod { node, client, insert }).await
+    workload::serve(Synod { node, client, insert, has_long_query: args.long_query }).await
 }
 
 #[derive(Clone)]
@@ -130,6 +151,7 @@ struct Synod {
     node: Node<Replica<Sqlite<Orders>>>,
     client: Client<Sqlite<Orders>>,
     insert: fn(Order) -> Command,
+    has_long_query: bool,
 }
 
 impl Database for Synod {
@@ -145,6 +167,13 @@ impl Database for Synod {
     async fn is_leader(&self) -> Result<bool> {
         let status = self.node.status();
         Ok(status.leader == Some(status.id))
+    }
+
+    async fn beside_callers(self) -> Result<()> {
+        if !self.has_long_query {
+            return std::future::pending().await;
+        }
+        bail!("the query has ended: {:?}", self.client.ask(&Endless).await)
     }
 }
 

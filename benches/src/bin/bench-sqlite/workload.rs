@@ -49,6 +49,10 @@ pub(crate) trait Database: Clone + Send + Sync + 'static {
     /// How many rows this replica has.
     async fn rows(&self) -> Result<u64>;
     async fn is_leader(&self) -> Result<bool>;
+    /// Runs as long as the callers do, and returns only if it fails.
+    fn beside_callers(self) -> impl Future<Output = Result<()>> + Send {
+        std::future::pending()
+    }
 }
 
 /// This many tasks insert one row after another for this long.
@@ -83,6 +87,7 @@ pub(crate) async fn serve(database: impl Database) -> Result<()> {
 
 async fn insert(database: &impl Database, Request { callers, time }: Request) -> Result<(u64, Duration)> {
     let first = database.rows().await?;
+    let beside = (callers > 0).then(|| tokio::spawn(database.clone().beside_callers()));
     let (next, start, mut tasks) = (Arc::new(AtomicU64::new(first)), Instant::now(), JoinSet::new());
     for _ in 0..callers {
         let (database, next) = (database.clone(), Arc::clone(&next));
@@ -94,5 +99,9 @@ async fn insert(database: &impl Database, Request { callers, time }: Request) ->
         });
     }
     tasks.join_all().await.into_iter().collect::<Result<()>>()?;
-    Ok((next.load(Ordering::Relaxed) - first, start.elapsed()))
+    let time = start.elapsed();
+    if let Some(task) = beside {
+        if task.is_finished() { task.await?? } else { task.abort() }
+    }
+    Ok((next.load(Ordering::Relaxed) - first, time))
 }
