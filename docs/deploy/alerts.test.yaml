@@ -212,6 +212,12 @@ tests:
         values: 0 1x39
       - series: synod_group_replicas_diverged{node="2"}
         values: 0x40
+      - series: synod_diverged{node="3"}
+        values: 0 1x39
+      - series: synod_replica_rebuilds_total{node="1"}
+        values: 2x40
+      - series: synod_replica_rebuilds_total{node="2"}
+        values: 0 1x39
     alert_rule_test:
       - alertname: SynodGroupReplicasDiverged
         eval_time: 30m
@@ -219,6 +225,15 @@ tests:
           - exp_labels: { severity: critical, node: "1" }
             exp_annotations:
               summary: The replicas of a group have different states, so its application isn't deterministic. The node's log names the group.
+          - exp_labels: { severity: critical, node: "3" }
+            exp_annotations:
+              summary: The replicas of a group have different states, so its application isn't deterministic. The node's log names the group.
+      - alertname: SynodReplicaRebuilt
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "2" }
+            exp_annotations:
+              summary: A replica had a wrong or damaged state, and was rebuilt. The node's log names the group, and where that state is kept.
   - interval: 1m
     input_series:
       - series: synod_groups_under_replicated{node="1"}

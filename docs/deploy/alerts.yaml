@@ -36,7 +36,7 @@ groups:
         annotations:
           summary: Groups can't serve. synodctl status names them. Bring back their nodes, or recover them.
       - alert: SynodGroupReplicasDiverged
-        expr: synod_group_replicas_diverged > 0
+        expr: synod_group_replicas_diverged > 0 or synod_diverged > 0
         labels: { severity: critical }
         annotations:
           summary: The replicas of a group have different states, so its application isn't deterministic. The node's log names the group.
@@ -135,6 +135,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A node refuses its new TLS files, and keeps the previous credentials. The label reason and its log say why. Repair the files before the node restarts.
+      - alert: SynodReplicaRebuilt
+        expr: increase(synod_replica_rebuilds_total[1d]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A replica had a wrong or damaged state, and was rebuilt. The node's log names the group, and where that state is kept.
       - alert: SynodLogLinesDropped
         expr: increase(synod_log_lines_dropped_total[10m]) > 0
         labels: { severity: warning }
