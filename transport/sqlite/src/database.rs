@@ -392,7 +392,10 @@ impl Database {
         }
         self.tx
             .own("/*synod*/ UPDATE _synod_applied SET applied = ?1 WHERE applied != ?1", [applied as i64])?;
-        self.size = Size::of(&self.tx.connection, growth)?;
+        let is_roomy = self.limits.is_some_and(|it| !it.room.counts_all());
+        if !(is_roomy && self.size.is_recent(&self.tx.connection)) {
+            self.size = Size::of(&self.tx.connection, growth)?;
+        }
         self.tx.own("/*synod*/ COMMIT", [])?;
         if self.is_restoring {
             self.configure(false)?;

@@ -11,6 +11,7 @@
 
 use core::ops::RangeInclusive;
 use std::borrow::Cow;
+use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, OptionalExtension as _};
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,9 @@ const DRIFT_DIVISOR: u64 = 16;
 /// The room that stays free below the limit, because a row can split pages in several trees.
 const SPARE_BYTES: u64 = 4 * PAGE_BYTES;
 
+/// For how long, and for how many changed rows, a size may be used if no limit is near.
+const RECENT: Duration = Duration::from_millis(20);
+const RECENT_ROWS: u64 = 100;
 /// A recursion may always write this much, which takes a million steps.
 const MIN_GROWTH: u64 = 16_000_000;
 
@@ -60,6 +64,8 @@ pub(crate) struct Limits {
 pub(crate) struct Size {
     used_bytes: u64,
     growth: i64,
+    /// When it was read, and how many rows the connection had changed by then.
+    read: Option<(Instant, u64)>,
 }
 
 impl Size {
@@ -67,7 +73,18 @@ impl Size {
         let read = |sql| connection.prepare_cached(sql)?.query_row([], |row| row.get::<_, u64>(0));
         let pages =
             read("/*synod*/ PRAGMA page_count")?.saturating_sub(read("/*synod*/ PRAGMA freelist_count")?);
-        Ok(Self { used_bytes: pages * PAGE_BYTES, growth })
+        Ok(Self {
+            used_bytes: pages * PAGE_BYTES,
+            growth,
+            read: Some((Instant::now(), connection.total_changes())),
+        })
+    }
+
+    /// Whether the database can't have grown much since. SQLite parses `PRAGMA page_count` each time, which is too slow for every small commit.
+    pub(crate) fn is_recent(self, connection: &Connection) -> bool {
+        self.read.is_some_and(|(at, rows)| {
+            at.elapsed() < RECENT && connection.total_changes().saturating_sub(rows) < RECENT_ROWS
+        })
     }
 
     /// A command that changes every page writes each one twice.

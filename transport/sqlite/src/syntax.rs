@@ -52,7 +52,9 @@ pub(crate) fn drops_table(sql: &str) -> bool {
 
 /// Whether it may have a recursive `WITH` clause, in which the word `RECURSIVE` is optional.
 pub(crate) fn may_recurse(sql: &str) -> bool {
-    has_word(sql, "WITH") && has_word(sql, "UNION")
+    // Most statements need no second pass over their tokens.
+    let has_letters = sql.as_bytes().windows(5).any(|it| it.eq_ignore_ascii_case(b"UNION"));
+    has_letters && has_word(sql, "WITH") && has_word(sql, "UNION")
 }
 
 pub(crate) fn may_insert(sql: &str) -> bool {
