@@ -52,10 +52,10 @@ async fn a_joiner_that_was_promoted_before_it_had_caught_up_restarts() {
     let mut joining =
         Box::pin(in_memory(&storage).network(host.clone()).start(Start::join([first.address().to_string()])));
     host.set_latency(Duration::from_millis(10));
-    // Its protocol runs, but its start gets no further.
+    // It has asked about its cluster's past and its protocol runs, but its start gets no further.
     tokio::select! {
         _ = &mut joining => panic!("it has caught up"),
-        () = first.wait_for_members(|members| members.iter().count() == 2) => stays_pending(Duration::from_millis(25), &mut joining).await,
+        () = first.wait_for_members(|members| members.iter().count() == 2) => stays_pending(Duration::from_millis(45), &mut joining).await,
     }
     first.admin().promote(2).await.unwrap();
     host.crash();

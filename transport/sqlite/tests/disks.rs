@@ -1,6 +1,8 @@
 //! Nodes on small file systems of their own, in a container without a writable directory for temporary files.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use synod::testing::MemoryNetwork;
@@ -31,6 +33,14 @@ fn is_inside() -> bool {
     let report = output(unshare.env(INSIDE, "1").env_remove("TMPDIR").env_remove("SQLITE_TMPDIR")).unwrap();
     assert!(report.contains("1 passed"), "{report}");
     false
+}
+
+/// Leaves at most 6 of the reserve's 8 MiB.
+fn fill(disk: &Path) {
+    let report = output(Command::new("stat").args(["--file-system", "--format=%a"]).arg(disk)).unwrap();
+    let excess = (report.trim().parse::<usize>().unwrap() * 4096).saturating_sub(6 << 20);
+    let mut ballast = File::options().create(true).append(true).open(disk.join("ballast")).unwrap();
+    ballast.write_all(&vec![1; excess]).unwrap();
 }
 
 struct Cluster {
@@ -88,14 +98,12 @@ async fn full_disks_refuse_a_large_deletion_with_advice_that_works() {
     for group in GROUPS {
         let cluster = Cluster::with_rows(group, 10_000).await;
         let call = async |sql: &str| cluster.client.call(&script(&[sql])).await;
-        for disk in &cluster.disks {
-            // Leave 6 of the reserve's 8 MiB.
-            let ballast = disk.join("ballast");
-            output(Command::new("fallocate").args(["--length=6M"]).arg(&ballast)).unwrap();
-            std::fs::write(disk.join("rest"), vec![1; 64 << 20]).unwrap_err();
-            std::fs::remove_file(ballast).unwrap();
-        }
-        until(async || call("SELECT 1").await.is_err()).await;
+        // A node may still free some of its log.
+        until(async || {
+            cluster.disks.iter().for_each(|disk| fill(disk));
+            call("SELECT 1").await.is_err()
+        })
+        .await;
         let refusal = call("DELETE FROM t WHERE k % 2").await;
         assert!(
             matches!(&refusal, Err(CallError::Refused(why)) if why.contains("split it up")),
