@@ -16,6 +16,7 @@ pub use fingerprint::{Fingerprint, FrozenFingerprint};
 pub(crate) use fingerprint::{MAX_LAYOUTS, survey};
 use serde::{Deserialize, Serialize};
 pub(crate) use survey::{Extent, Survey};
+use synod_transport::store::StoreError;
 
 use crate::codec::large_stack;
 
@@ -130,9 +131,9 @@ impl Digests {
     }
 
     /// Starts a thread that computes the checksum of the state after this entry. Failures are only logged.
-    pub(crate) fn compute(&self, index: u64, version: u32, state: FrozenFingerprint) {
+    pub(crate) fn compute(&self, index: u64, version: u32, state: Result<FrozenFingerprint, StoreError>) {
         let (this, version) = (self.clone(), Some(version & VERSION_MASK));
-        let work = move || match state() {
+        let work = move || match state.and_then(|state| state()) {
             Ok(state) => this.lock().add(Digest { index, version, state }),
             Err(error) => tracing::warn!(%error, "can't compare the state with that of other nodes"),
         };

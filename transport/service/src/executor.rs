@@ -74,8 +74,7 @@ impl<A: App> Executor<A> {
     ) -> Result<Option<String>, StoreError> {
         let Command { index, encoding, bytes, decoded } = command;
         let Some((decoded, converted)) = decoded else {
-            tracing::warn!("skipped the command in entry {index}");
-            *outcome = failure(&format!("an operator has skipped the command in entry {index}"));
+            *outcome = skip(index);
             return Ok(None);
         };
         let moment = self.timers.moment(index, cluster);
@@ -199,6 +198,12 @@ fn change_timers(timers: &mut Timers, changes: Vec<TimerChange>, moment: Moment)
     let Moment { index, format, .. } = moment;
     let unfit = |error| panicked(index, &format!("a timer can't be encoded: {}", format.advise(&error)));
     changes.into_iter().try_for_each(|change| timers.change(change, format).map_err(unfit))
+}
+
+/// Logs that a command is skipped, and returns its outcome.
+fn skip(index: u64) -> Vec<u8> {
+    tracing::warn!("skipped the command in entry {index}");
+    failure(&format!("an operator has skipped the command in entry {index}"))
 }
 
 /// The error for an entry that this version can't decode. The state is intact, so the replica stalls until it is upgraded instead of stopping.

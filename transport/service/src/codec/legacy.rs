@@ -55,9 +55,16 @@ pub(super) fn decode_command<T: Serialize + DeserializeOwned>(
 
 /// Decodes the state in a snapshot of an earlier release.
 pub(super) fn decode_state<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    cbor::decode(bytes, Limits::STATE, Origin::Unknown).or_else(|loss| {
-        let state = cbor::decode(bytes, Limits::STATE, Origin::EarlierRelease)?;
-        tracing::warn!("converted a snapshot of an earlier release, as d5204a4 did, although {loss}");
-        Ok(state)
-    })
+    let loss = match cbor::decode(bytes, Limits::STATE, Origin::Unknown) {
+        Ok(state) => return Ok(state),
+        Err(loss) => loss,
+    };
+    let state = cbor::decode(bytes, Limits::STATE, Origin::EarlierRelease)?;
+    warn_of(&loss);
+    Ok(state)
+}
+
+/// Not generic, so it is compiled once.
+fn warn_of(loss: &CodecError) {
+    tracing::warn!("converted a snapshot of an earlier release, as d5204a4 did, although {loss}");
 }

@@ -47,10 +47,7 @@ impl<A: App> Replica<A> {
         // Commit first, because a snapshot of a database contains only committed changes.
         self.commit_changes()?;
         if !self.digests().is_busy() {
-            match self.app().freeze_fingerprint() {
-                Ok(state) => self.digests().compute(index, A::VERSION, state),
-                Err(error) => tracing::warn!(%error, "can't compare the state with that of other nodes"),
-            }
+            self.digests().compute(index, A::VERSION, self.app().freeze_fingerprint());
         }
         Ok(())
     }

@@ -8,10 +8,13 @@ use synod_transport::store::StoreError;
 use super::Replica;
 use crate::app::App;
 use crate::codec::{EARLIER_MARK, Format, MARK, with_large_stack};
-use crate::condition::Keeper;
+use crate::condition::{Condition, Keeper};
 use crate::database::{owner_note, take_owner};
+use crate::extension::Hosted;
+use crate::sessions::Sessions;
 use crate::snapshot_head::{FORMAT_NOTE, Notes, read_head, read_notes, stream_head};
 use crate::state::Note;
+use crate::timers::Timers;
 
 impl<A: App> Replica<A> {
     pub(super) fn restore_whole(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
@@ -21,9 +24,8 @@ impl<A: App> Replica<A> {
         if is_rebuild {
             condition.keep_once(&mut |keeper| self.set_aside(keeper)).map_err(|error| not_kept(&error))?;
             self.reopen().map_err(|error| not_kept(&error))?;
-        } else if let Some(reason) = condition.reason().filter(|_| self.stored.is_some_and(|it| it > 0)) {
-            // The database would be overwritten before it is kept.
-            return Err(StoreError::Stalled(reason));
+        } else {
+            check_overwrite(&condition, self.stored)?;
         }
         // Skip the restore if the database already has the snapshot's last command. Such a snapshot looks newer if it ends with protocol entries.
         if self.database.is_own && last > 0 && (self.stored, self.last) == (Some(last), last) {
@@ -107,26 +109,19 @@ impl<A: App> Replica<A> {
         }
         let mut state = Vec::new();
         snapshot.read_to_end(&mut state)?;
-        let as_earlier = || Some([EARLIER_MARK, state.strip_prefix(MARK).filter(|_| is_earlier)?].concat());
-        let upgrade = || A::upgrade(version, &state).or_else(|| A::upgrade(version, &as_earlier()?));
+        let upgrade = || {
+            let mut app = None;
+            offer(&state, is_earlier, &mut |state| {
+                app = A::upgrade(version, state);
+                app.is_some()
+            });
+            app
+        };
         if let Some(app) = with_large_stack(|| Ok(upgrade()))? {
             self.executor.app = app;
             return self.database.directory.as_ref().map_or(Ok(()), |it| self.executor.app.open_in(it));
         }
-        let refused = |why: &str| {
-            let own = A::VERSION;
-            StoreError::Fatal(format!(
-                "the snapshot has `App::VERSION` {version}, this program has {own}, and {why}"
-            ))
-        };
-        // Without `upgrade`, accept only a newer state in CBOR: its field names show whether this older program understands all of it.
-        if version < A::VERSION || Format::of(&state)?.0 == Format::Postcard {
-            return Err(refused("`App::upgrade` doesn't convert it"));
-        }
-        restore(&mut self.executor.app, &mut state.as_slice()).map_err(|error| match error {
-            StoreError::Fatal(why) => refused(&why),
-            other => other,
-        })
+        restore_newer(&state, (version, A::VERSION), &mut |state| restore(&mut self.executor.app, state))
     }
 
     /// Adopts a snapshot's last index, sessions, timers and format.
@@ -139,12 +134,58 @@ impl<A: App> Replica<A> {
     /// The changes that replace all notes of the database by these.
     fn replacement(&mut self, notes: &[Note]) -> Result<Vec<Note>, StoreError> {
         self.take_changes()?;
-        let sessions = self.sessions.notes()?.into_iter().map(|(key, _)| key);
-        let keys = sessions.chain(self.executor.timers.stored().keys()).chain(self.extension.keys());
-        let mut changes = self.unsaved.clone();
-        changes.extend(keys.chain([FORMAT_NOTE]).map(|key| (key, None)).chain(notes.iter().cloned()));
-        Ok(changes)
+        replace_notes(self.unsaved.clone(), (&self.sessions, &self.executor.timers, &self.extension), notes)
     }
+}
+
+// The functions below aren't generic, so that a program doesn't compile them again for its application.
+
+/// Appends the changes that delete the notes of these parts, and then store `notes`.
+fn replace_notes(
+    mut changes: Vec<Note>,
+    (sessions, timers, extension): (&Sessions, &Timers, &Hosted),
+    notes: &[Note],
+) -> Result<Vec<Note>, StoreError> {
+    let sessions = sessions.notes()?.into_iter().map(|(key, _)| key);
+    let keys = sessions.chain(timers.stored().keys()).chain(extension.keys());
+    changes.extend(keys.chain([FORMAT_NOTE]).map(|key| (key, None)).chain(notes.iter().cloned()));
+    Ok(changes)
+}
+
+/// Offers a state to `upgrade`, and a state of an earlier release once more with the mark that relaxes the checks.
+fn offer(state: &[u8], is_earlier: bool, upgrade: &mut dyn FnMut(&[u8]) -> bool) {
+    if let (false, true, Some(rest)) = (upgrade(state), is_earlier, state.strip_prefix(MARK)) {
+        upgrade(&[EARLIER_MARK, rest].concat());
+    }
+}
+
+/// Lets `restore` read a state of another version that `upgrade` hasn't converted.
+fn restore_newer(
+    state: &[u8],
+    (version, own): (u32, u32),
+    restore: &mut dyn FnMut(&mut dyn Read) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let refused = |why: &str| {
+        StoreError::Fatal(format!(
+            "the snapshot has `App::VERSION` {version}, this program has {own}, and {why}"
+        ))
+    };
+    // Accept only a newer state in CBOR: its field names show whether this older program understands all of it.
+    if version < own || Format::of(state)?.0 == Format::Postcard {
+        return Err(refused("`App::upgrade` doesn't convert it"));
+    }
+    restore(&mut &*state).map_err(|error| match error {
+        StoreError::Fatal(why) => refused(&why),
+        other => other,
+    })
+}
+
+/// Fails if a wrong database would be overwritten before it is kept.
+fn check_overwrite(condition: &Condition, stored: Option<u64>) -> Result<(), StoreError> {
+    condition
+        .reason()
+        .filter(|_| stored.is_some_and(|it| it > 0))
+        .map_or(Ok(()), |it| Err(StoreError::Stalled(it)))
 }
 
 /// Stands for a state that can't be frozen.
