@@ -43,6 +43,9 @@ async fn back_up_and_restore(page: &Page) {
     site.sums = saved;
     site.check_and_write().await;
 
+    site.follow("After a wrong clock");
+    assert_eq!(site.run("reset-time").await.trim(), "groups whose time was set back: 0");
+
     site.follow("Resume locks");
     site.run("resume-locks --after 10min").await;
     site.run("resume-locks --after 0s").await;
