@@ -9,7 +9,7 @@ use std::io::{self, Read, Write};
 use bytes::Bytes;
 
 use crate::ids::LogIndex;
-use crate::log::Entry;
+use crate::log::{Entry, EntryKind};
 use crate::store::StoreError;
 
 /// A replicated application, such as a key-value store.
@@ -74,6 +74,33 @@ pub trait Service {
     /// The time since 1970 that commands see, and a test for the commands that set it back. Forward it together with [`timing`](Self::timing).
     fn logged_wall(&self) -> (Duration, fn(&[u8]) -> bool) {
         (Duration::ZERO, |_| false)
+    }
+
+    /// What [`apply`](Self::apply) waits for, if it has stalled only because a later entry decides about its command. Implement it only to
+    /// forward it to a service that you wrap.
+    fn awaited_verdict(&self) -> Option<AwaitedVerdict> {
+        None
+    }
+
+    /// Takes the payload of the first such entry. Forward it together with [`awaited_verdict`](Self::awaited_verdict).
+    fn take_verdict(&mut self, _payload: Bytes) {}
+}
+
+/// A later entry that decides about a command: see `Verdicts.tla`. It is for Synod's own crates, and may change in any release.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct AwaitedVerdict {
+    /// What every verdict on this command begins with.
+    pub prefix: Bytes,
+    /// The verdict that this replica proposes if it leads.
+    pub own: Bytes,
+}
+
+impl AwaitedVerdict {
+    /// The first verdict among these entries.
+    pub fn find_in(&self, entries: &[Entry]) -> Option<Bytes> {
+        let is_verdict = |it: &&Entry| it.kind == EntryKind::Command && it.payload.starts_with(&self.prefix);
+        entries.iter().find(is_verdict).map(|it| it.payload.clone())
     }
 }
 

@@ -127,6 +127,8 @@ pub(crate) enum ReplicaRequest {
     NewestChecksum,
     /// Propose a comparison.
     Compare,
+    /// If this entry is applied, propose a verdict that accepts its command.
+    Accept { index: u64 },
 }
 
 impl Request {

@@ -13,7 +13,7 @@ use synod_service::internal::{DetachedQuery, Legacy, SettingsStep, Variants};
 use synod_service::{App, Diverged, Format, Frozen, Replica, StoreError};
 use synod_transport::ids::LogIndex;
 use synod_transport::log::Entry;
-use synod_transport::service::{Service, Timing};
+use synod_transport::service::{AwaitedVerdict, Service, Timing};
 
 use crate::base::message::program::AppVersion;
 use crate::storage::databases::Slot;
@@ -87,6 +87,14 @@ impl Service for AnyService {
 
     fn cannot_apply(&self) -> Option<String> {
         self.service.cannot_apply()
+    }
+
+    fn awaited_verdict(&self) -> Option<AwaitedVerdict> {
+        self.service.awaited_verdict()
+    }
+
+    fn take_verdict(&mut self, payload: Bytes) {
+        self.service.take_verdict(payload);
     }
 
     fn timing(&self) -> Option<Timing> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_node::{Consistency, Handle, ProposeError, ReadError};
-use synod_service::internal::{Digests, Feed, check_request, is_for_leader, owned_request};
+use synod_service::internal::{Digests, Feed, accept_request, check_request, is_for_leader, owned_request};
 use synod_service::{Diverged, WatchError};
 use synod_transport::ids::NodeId;
 
@@ -116,6 +116,12 @@ pub(crate) trait Serve: Sync {
                 .newest()
                 .map_or_else(|| Response::NotDone("there is no checksum".to_owned()), Response::cbor),
             (ReplicaRequest::Compare, Some(_)) => self.propose(check_request()).await,
+            (ReplicaRequest::Accept { index }, Some(_)) => {
+                match self.handle().status().applied_index.get() >= index {
+                    true => self.propose(accept_request(index)).await,
+                    false => Response::NotDone(format!("entry {index} isn't applied yet")),
+                }
+            }
         }
     }
 

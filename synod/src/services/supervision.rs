@@ -14,6 +14,7 @@ use synod_node::Handle;
 use synod_service::internal::Condition;
 use tokio::time::sleep;
 
+use crate::base::message::ReplicaRequest;
 use crate::net::rpc::Router;
 use crate::replica::erased::AnyService;
 use crate::replica::group::DefaultReplica;
@@ -47,7 +48,7 @@ struct Supervised {
 
 pub(crate) fn needs_attention(handle: &Handle<AnyService>, condition: &Condition) -> bool {
     let has_news = condition.is_wrong() || condition.is_suspect() || condition.digests().has_new();
-    has_news || handle.status().stalled.is_some()
+    has_news || condition.undecided().is_some() || handle.status().stalled.is_some()
 }
 
 impl Supervisor {
@@ -110,7 +111,9 @@ impl Supervised {
     async fn tend_state(&self) {
         let (condition, digests) = (&self.condition, self.condition.digests());
         while needs_attention(&self.replica.handle, condition) {
-            if condition.is_wrong() {
+            if let Some(index) = condition.undecided() {
+                self.ask_for_verdict(index).await;
+            } else if condition.is_wrong() {
                 self.rebuild().await;
             } else if let Some(own) = digests.take_new() {
                 self.compare(&own).await;
@@ -118,6 +121,15 @@ impl Supervised {
                 sleep(self.tick()).await;
             }
         }
+    }
+
+    /// A leader proposes no verdict by itself if it has found the command small, as it may with another version of SQLite.
+    async fn ask_for_verdict(&self, index: u64) {
+        sleep(self.tick()).await;
+        let leader =
+            self.replica.handle.status().leader.filter(|_| self.condition.undecided() == Some(index));
+        // The answer comes through the log. Without one, the caller asks again.
+        self.siblings.ask(Vec::from_iter(leader), ReplicaRequest::Accept { index }).await;
     }
 
     /// Tells the protocol which voters can take over from this stalled replica. Without that, stalled replicas would pass the leadership around.

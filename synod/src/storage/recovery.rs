@@ -5,13 +5,14 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use synod_membership::configuration::Configuration;
 use synod_node::Service;
 use synod_node::saving::{restore, save};
 use synod_transport::ids::{ClusterId, LogIndex, Position};
 use synod_transport::log::EntryKind;
 use synod_transport::machine::Message as _;
-use synod_transport::service::Frozen;
+use synod_transport::service::{AwaitedVerdict, Frozen};
 use synod_transport::store::{HardState, LogStore as _, SnapshotMeta, StoreError};
 use synod_transport::wire::Writer;
 
@@ -108,9 +109,29 @@ pub(crate) fn apply_all(
         log.read(next, last.index, BATCH_BYTES, &mut entries)?;
         next = next.plus(entries.len() as u64);
         entries.retain(|entry| entry.kind == EntryKind::Command);
-        service.apply(&entries, &mut replies)?;
+        while let Err(error) = service.apply(&entries, &mut replies) {
+            let awaited = service.awaited_verdict().ok_or(error)?;
+            entries.drain(..core::mem::take(&mut replies).len().min(entries.len()));
+            service.take_verdict(
+                awaited.find_in(&entries).map_or_else(|| verdict_from(log, next, awaited), Ok)?,
+            );
+        }
     }
     Ok(last.max(newest))
+}
+
+/// The first verdict from the entry `next` on. If the log has none, this replica decides.
+fn verdict_from(log: &Log, mut next: LogIndex, awaited: AwaitedVerdict) -> Result<Bytes, StoreError> {
+    let last = log.summary().last().index;
+    while next <= last {
+        let mut entries = Vec::new();
+        log.read(next, last, BATCH_BYTES, &mut entries)?;
+        if let Some(verdict) = awaited.find_in(&entries) {
+            return Ok(verdict);
+        }
+        next = next.plus(entries.len() as u64);
+    }
+    Ok(awaited.own)
 }
 
 /// Describes the snapshot with which these members begin a history.

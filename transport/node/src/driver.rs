@@ -20,6 +20,7 @@
 
 mod applying;
 mod frames;
+mod verdicts;
 
 use core::future::poll_fn;
 use core::task::{Context, Poll};
@@ -353,8 +354,8 @@ where
         if self.payloads.is_empty() {
             return Ok(false);
         }
-        if let Some(stall) = self.stall.as_ref().filter(|_| self.leads()) {
-            self.proposals.fail_offered(&ProposeError::Stalled(stall.unapplied.cause.clone()));
+        if let Some(cause) = self.stall.as_deref().and_then(Stall::failure).filter(|_| self.leads()) {
+            self.proposals.fail_offered(&ProposeError::Stalled(cause.clone()));
             self.payloads.clear();
             return Ok(true);
         }
@@ -506,7 +507,7 @@ where
             status.proposals_in_flight = self.proposals.in_flight();
             status.reads_in_flight = self.reads.in_flight();
             status.counters = self.counters;
-            let cause = self.stall.as_ref().map(|stall| &stall.unapplied.cause);
+            let cause = self.stall.as_deref().and_then(Stall::failure);
             status.stalled = cause.or(self.watchdog.verdict.as_ref()).cloned();
             status.snapshot_failure.clone_from(&self.snapshots.failure);
             if let Some(error) = failed {

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use synod_transport::ids::{LogIndex, Position};
 use synod_transport::log::Entry;
+use synod_transport::service::AwaitedVerdict;
 use synod_transport::time::Instant;
 
 /// The pause before a retry doubles between these two.
@@ -28,9 +29,19 @@ pub(crate) struct Unapplied {
 pub(crate) struct Stall {
     pub(crate) unapplied: Unapplied,
     pub(crate) retry_at: Instant,
-    /// When a stalled leader next tries to hand over its leadership.
-    pub(crate) resign_at: Instant,
+    /// When a leader next tries to hand over its leadership, or to propose its verdict.
+    pub(crate) act_at: Instant,
     pause: Duration,
+    /// Set if nothing has failed, and the service only waits for a verdict.
+    pub(crate) search: Option<Search>,
+}
+
+/// The search for a verdict in the committed entries.
+pub(crate) struct Search {
+    /// `None` once the service has it.
+    pub(crate) awaited: Option<AwaitedVerdict>,
+    /// The last entry that was searched. `None` at the beginning.
+    pub(crate) through: Option<LogIndex>,
 }
 
 impl Stall {
@@ -41,9 +52,26 @@ impl Stall {
         Self {
             unapplied,
             retry_at: now.plus(pause),
-            resign_at: earlier.map_or(now, |it| it.resign_at),
+            act_at: earlier.map_or(now, |it| it.act_at),
             pause,
+            search: None,
         }
+    }
+
+    /// Begins to wait for a verdict.
+    pub(crate) fn until(verdict: AwaitedVerdict, unapplied: Unapplied, now: Instant) -> Self {
+        let search = Some(Search { awaited: Some(verdict), through: None });
+        Self { unapplied, retry_at: Instant::MAX, act_at: now, pause: FIRST_PAUSE, search }
+    }
+
+    /// What has failed, if anything.
+    pub(crate) fn failure(&self) -> Option<&String> {
+        self.search.is_none().then_some(&self.unapplied.cause)
+    }
+
+    /// The verdict that is still missing, if any.
+    pub(crate) fn awaited(&self) -> Option<&AwaitedVerdict> {
+        self.search.as_ref()?.awaited.as_ref()
     }
 
     /// Whether it is time to repeat a restore that has failed.
@@ -51,9 +79,9 @@ impl Stall {
         self.unapplied.unrestored.is_some() && self.retry_at <= now
     }
 
-    /// Delays the next handover. Otherwise, if all members stall, they would pass the leadership on without a pause.
-    pub(crate) fn resigned(&mut self, now: Instant) {
-        self.resign_at = now.plus(LONGEST_PAUSE);
+    /// Delays the next handover or verdict. Otherwise, if all members stall, they would pass the leadership on without a pause.
+    pub(crate) fn acted(&mut self, now: Instant) {
+        self.act_at = now.plus(LONGEST_PAUSE);
     }
 }
 

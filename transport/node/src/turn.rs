@@ -172,6 +172,10 @@ impl<V: Service + Send + 'static> Work for Turn<V> {
         if replies != commands {
             return Err(NodeError::Replies { commands, replies });
         }
+        // A verdict only postpones the snapshot.
+        if self.unapplied.is_some() && self.service.awaited_verdict().is_some() {
+            return Ok(());
+        }
         self.frozen = core::mem::take(&mut self.freeze).then(|| match &self.unapplied {
             Some(unapplied) => Err(StoreError::Stalled(unapplied.cause.clone())),
             None => self.service.snapshot(),

@@ -4,8 +4,8 @@
 //! another replica has replaced the state.
 
 use core::fmt;
-use core::sync::atomic::AtomicBool;
 use core::sync::atomic::Ordering::Relaxed;
+use core::sync::atomic::{AtomicBool, AtomicU64};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -22,14 +22,16 @@ pub struct Condition(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// Whether `verdict` is set. This copy lets the replica skip the mutex.
+    /// Whether `defect` is set. This copy lets the replica skip the mutex.
     is_wrong: AtomicBool,
     is_suspect: AtomicBool,
-    verdict: Mutex<Option<Verdict>>,
+    /// Zero for none.
+    undecided: AtomicU64,
+    defect: Mutex<Option<Defect>>,
     digests: Digests,
 }
 
-struct Verdict {
+struct Defect {
     reason: String,
     is_outvoted: bool,
     /// A snapshot with a later command than this one is from another replica. `None` until the node has said so.
@@ -59,6 +61,15 @@ impl Condition {
         self.0.is_suspect.store(false, Relaxed);
     }
 
+    /// The entry whose command waits for the leader to accept or refuse it, if any.
+    pub fn undecided(&self) -> Option<u64> {
+        Some(self.0.undecided.load(Relaxed)).filter(|index| *index > 0)
+    }
+
+    pub(crate) fn set_undecided(&self, index: Option<u64>) {
+        self.0.undecided.store(index.unwrap_or(0), Relaxed);
+    }
+
     /// Declares that the state differs from that of the majority.
     pub fn outvote(&self, reason: String) {
         self.condemn(reason, true);
@@ -81,8 +92,8 @@ impl Condition {
 
     /// Lets a snapshot replace the wrong state, if it has a later command than `through`.
     pub fn allow_rebuild(&self, through: u64, keeper: Keeper) {
-        if let Some(verdict) = &mut *self.lock() {
-            (verdict.through, verdict.keeper) = (Some(through), Some(keeper));
+        if let Some(defect) = &mut *self.lock() {
+            (defect.through, defect.keeper) = (Some(through), Some(keeper));
         }
     }
 
@@ -106,29 +117,29 @@ impl Condition {
         // Don't hold the lock meanwhile, because a database may report damage.
         let Some(mut keeper) = self.lock().as_mut().and_then(|it| it.keeper.take()) else { return Ok(()) };
         let kept = keep(&mut keeper);
-        if let Some(verdict) = self.lock().as_mut().filter(|_| kept.is_err()) {
-            verdict.keeper = Some(keeper);
+        if let Some(defect) = self.lock().as_mut().filter(|_| kept.is_err()) {
+            defect.keeper = Some(keeper);
         }
         kept
     }
 
     /// Notes that the state was rebuilt.
     pub(crate) fn acquit(&self) {
-        let mut verdict = self.lock();
-        *verdict = None;
+        let mut defect = self.lock();
+        *defect = None;
         self.0.is_wrong.store(false, Relaxed);
         self.clear_suspicion();
     }
 
-    /// The first verdict stays.
+    /// The first defect stays.
     fn condemn(&self, reason: String, is_outvoted: bool) {
-        let mut verdict = self.lock();
-        verdict.get_or_insert(Verdict { reason, is_outvoted, through: None, keeper: None });
+        let mut defect = self.lock();
+        defect.get_or_insert(Defect { reason, is_outvoted, through: None, keeper: None });
         self.0.is_wrong.store(true, Relaxed);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Verdict>> {
-        self.0.verdict.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Option<Defect>> {
+        self.0.defect.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,6 +3,8 @@
 //! Rolling back a failed transaction undoes all commands since the last commit. But their effects on sessions, locks and timers are in memory, and
 //! are not undone, because others may have seen them. Instead, the undone commands are executed again, and only their effect on the database is kept.
 
+mod judging;
+
 use std::collections::BTreeSet;
 
 use synod_transport::store::StoreError;
@@ -15,6 +17,7 @@ use crate::panics::catch;
 use crate::reply::{failure, outcome_in, refused};
 use crate::state::Note;
 use crate::timers::Timers;
+use crate::verdict::{Attempt, Executed, Held};
 
 #[derive(Debug)]
 pub(crate) struct Executor<A> {
@@ -29,6 +32,8 @@ pub(crate) struct Executor<A> {
     uncommitted: Option<Vec<(Moment, Encoding, Vec<u8>)>>,
     /// The local error that has left the state unusable.
     failure: Option<String>,
+    /// The latest large command.
+    pub(crate) held: Option<Box<Held>>,
 }
 
 /// The format of a command, and how it is read if an earlier release has written it.
@@ -47,7 +52,7 @@ impl<A: App> Executor<A> {
     pub(crate) fn new(app: A, timers: Timers, is_stored: bool) -> Self {
         let (feed, skipped, uncommitted) =
             (Feed::new(app.condition()), BTreeSet::new(), is_stored.then(Vec::new));
-        Self { app, timers, feed, skipped, legacy: Legacy::Later, uncommitted, failure: None }
+        Self { app, timers, feed, skipped, legacy: Legacy::Later, uncommitted, failure: None, held: None }
     }
 
     /// `is_earlier` says that a release up to 2078c7b4 may have written the command.
@@ -78,9 +83,13 @@ impl<A: App> Executor<A> {
             return Ok(None);
         };
         let moment = self.timers.moment(index, cluster);
-        let (mut cx, buffer) = (Context::new(moment), core::mem::take(outcome));
-        let executed = catch(|| self.app.execute(decoded, &mut cx).map(|it| outcome_in(buffer, reply, &it)));
-        *outcome = match executed.map_err(|panic| panicked(index, &panic))? {
+        let buffer = core::mem::take(outcome);
+        let Executed { outcome: executed, changes } = if A::IS_SQL_APP {
+            self.judge(decoded, (encoding, bytes), (moment, reply), buffer)?
+        } else {
+            self.attempt(decoded, (moment, reply), buffer)?
+        };
+        *outcome = match executed {
             Ok(encoded) => encoded,
             Err(error) if error.is_local => return Err(self.fail_at(index, &error)),
             Err(error) => {
@@ -89,17 +98,33 @@ impl<A: App> Executor<A> {
                     self.recover()?;
                 }
                 *outcome = refused(&error.cause);
-                return keep_next_runs(&mut self.timers, cx.changes, moment, error);
+                return keep_next_runs(&mut self.timers, changes, moment, error);
             }
         };
-        if !cx.changes.is_empty() {
-            change_timers(&mut self.timers, cx.changes, moment)?;
+        if !changes.is_empty() {
+            change_timers(&mut self.timers, changes, moment)?;
         }
         if let Some(uncommitted) = &mut self.uncommitted {
             uncommitted.push((moment, encoding, bytes.to_vec()));
         }
         self.feed.push(index, (encoding.0, converted.as_deref().unwrap_or(bytes)), (reply, outcome));
         Ok(None)
+    }
+
+    /// Runs the application's code, and encodes its reply into the empty buffer.
+    #[inline]
+    fn attempt(
+        &mut self,
+        command: A::Command,
+        (moment, reply): (Moment, Format),
+        buffer: Vec<u8>,
+    ) -> Result<Executed, StoreError> {
+        let mut cx = Context::new(moment);
+        let executed = catch(|| self.app.execute(command, &mut cx).map(|it| outcome_in(buffer, reply, &it)));
+        Ok(Executed {
+            outcome: executed.map_err(|panic| panicked(moment.index, &panic))?,
+            changes: cx.changes,
+        })
     }
 
     pub(crate) fn adopt(&mut self, index: u64, settings: &[u8]) -> Result<(), StoreError> {
@@ -119,7 +144,7 @@ impl<A: App> Executor<A> {
     }
 
     pub(crate) fn is_intact(&self) -> bool {
-        self.failure.is_none()
+        self.failure.is_none() && !self.holds_result()
     }
 
     /// Makes the state usable again after a local error.
@@ -136,6 +161,9 @@ impl<A: App> Executor<A> {
             let index = moment.index;
             let (command, _) =
                 format.decode_entry(bytes, *legacy).map_err(|error| unreadable(index, &error))?;
+            if let Some(settings) = self.app.logged_settings_mut() {
+                settings.prepare(Attempt::Accepted);
+            }
             let executed = catch(|| self.app.execute(command, &mut Context::new(*moment)));
             // A refusal counts as a failure too, because this command succeeded the first time.
             if let Err(error) = executed.map_err(|panic| panicked(index, &panic))? {
@@ -148,6 +176,10 @@ impl<A: App> Executor<A> {
 
     /// Rolls back a failed transaction, if there is one. Call this before a snapshot replaces the state.
     pub(crate) fn prepare_restore(&mut self) -> Result<(), StoreError> {
+        if A::IS_SQL_APP && self.held.take().is_some() {
+            self.feed.condition().set_undecided(None);
+            self.fail("a snapshot replaces a large command".to_owned());
+        }
         if self.failure.is_some() {
             self.app.rollback()?;
         }

@@ -27,6 +27,7 @@ mod snapshot_head;
 mod state;
 mod timers;
 mod variants;
+mod verdict;
 mod watch;
 
 pub use app::App;
@@ -66,4 +67,5 @@ pub mod internal {
     pub use crate::settings::{Settings, SettingsStep};
     pub use crate::snapshot_head::{extension_section, first_snapshot, last_command, skip_head};
     pub use crate::variants::Variants;
+    pub use crate::verdict::{Attempt, Extent, accept_request};
 }

@@ -13,7 +13,7 @@ use std::path::Path;
 use bytes::{Bytes, BytesMut};
 use synod_transport::ids::LogIndex;
 use synod_transport::log::Entry;
-use synod_transport::service::{Frozen, Service, Stamp, Timing};
+use synod_transport::service::{AwaitedVerdict, Frozen, Service, Stamp, Timing};
 use synod_transport::store::StoreError;
 
 use crate::app::App;
@@ -231,6 +231,7 @@ impl<A: App> Replica<A> {
             | Request::Extension(_)
             | Request::Settings(_)
             | Request::Reset(_)
+            | Request::Verdict(..)
             | Request::Stamp(_) => Err("only a node may propose this request".to_owned()),
         }
     }
@@ -296,6 +297,8 @@ impl<A: App> Replica<A> {
                 *outcome = self.extension.apply(command, index, self.stored.is_some())?;
                 Ok(Reply::Done(outcome))
             }
+            // It has taken effect with its command.
+            Request::Verdict(..) => Ok(Reply::Checked),
             Request::Check(leader) => self.compare(index, &leader).map(|()| Reply::Checked),
             Request::Settings(settings) if A::IS_SQL_APP => {
                 self.adopt(index, settings).map(|()| Reply::Checked)
@@ -353,7 +356,10 @@ impl<A: App> Replica<A> {
         has_callers: bool,
     ) -> Result<(), StoreError> {
         self.executor.recover()?;
-        self.app().cannot_apply().map_or(Ok(()), |cause| Err(StoreError::Stalled(cause)))?;
+        // A migration that may still be refused is no obstacle yet.
+        if !(A::IS_SQL_APP && self.executor.holds_result()) {
+            self.app().cannot_apply().map_or(Ok(()), |cause| Err(StoreError::Stalled(cause)))?;
+        }
         let mut outcome = Vec::with_capacity(REPLY_BYTES);
         let answered = if has_callers { commands.len().min(REPLIES_PER_BUFFER) } else { 0 };
         let mut encoded = BytesMut::with_capacity(answered * REPLY_BYTES);
@@ -406,6 +412,17 @@ impl<A: App> Service for Replica<A> {
 
     fn cannot_apply(&self) -> Option<String> {
         self.executor.feed.condition().reason().or_else(|| self.app().cannot_apply())
+    }
+
+    fn awaited_verdict(&self) -> Option<AwaitedVerdict> {
+        self.executor.held.as_ref()?.awaited()
+    }
+
+    fn take_verdict(&mut self, payload: Bytes) {
+        if let Some(held) = &mut self.executor.held {
+            held.verdict = Some(payload);
+            self.executor.feed.condition().set_undecided(None);
+        }
     }
 
     fn applied(&self) -> LogIndex {

@@ -16,10 +16,11 @@
 //! 12 │ len u8 │ condition │ request       one of the above, if the extension agrees: see `guard.rs`
 //! 13 │ settings                           a change of the application's settings: see `settings.rs`
 //! 14 │ wall u64                           set the wall time, even to an earlier one
+//! 15 │ index u64 │ refusal                decide about the large command in an earlier entry: see `verdict.rs`
 //! ```
 //!
 //! A node of format version 2 stops at kinds 4 to 10, so they are proposed only once all members can read them. Kind 11 is proposed
-//! only for an application that uses time, and kinds 13 and 14 only once all members read log format 5.
+//! only for an application that uses time, and kinds 13 to 15 only once all members read log format 5.
 
 use core::time::Duration;
 
@@ -56,6 +57,7 @@ pub(crate) enum Request<'a> {
     Stamp(Stamp),
     Settings(&'a [u8]),
     Reset(Duration),
+    Verdict(u64, &'a [u8]),
 }
 
 /// A command in a session.
@@ -157,6 +159,11 @@ impl<'a> Request<'a> {
                 out.put_u8(RESET);
                 out.put_u64_le(nanos(*wall));
             }
+            Self::Verdict(index, refusal) => {
+                out.put_u8(15);
+                out.put_u64_le(*index);
+                out.extend_from_slice(refusal);
+            }
             Self::Switch(version) => {
                 out.put_u8(7);
                 out.put_u8(*version);
@@ -179,7 +186,7 @@ impl<'a> Request<'a> {
             }
             Self::Plain(_, command) | Self::Extension(command) | Self::Settings(command) => 1 + command.len(),
             Self::Stamp(_) => STAMP_BYTES,
-            Self::Open | Self::Check(_) | Self::Switch(_) | Self::Reset(_) => 0,
+            Self::Open | Self::Check(_) | Self::Switch(_) | Self::Reset(_) | Self::Verdict(..) => 0,
         }
     }
 
@@ -218,6 +225,7 @@ impl<'a> Request<'a> {
             }),
             13 => Self::Settings(from.rest()),
             RESET => Self::Reset(Duration::from_nanos(from.u64()?)),
+            15 => Self::Verdict(from.u64()?, from.rest()),
             value => return Err(WireError::Undefined { field: "request", value: value.into() }),
         };
         if from.0.is_empty() { Ok(request) } else { Err(WireError::Trailing(from.0.len())) }
@@ -290,7 +298,7 @@ mod tests {
 
         #[test]
         fn decoded_requests_encode_to_the_same_bytes(
-            start in 0u8..16, rest in proptest::collection::vec(any::<u8>(), 0..40)
+            start in 0u8..17, rest in proptest::collection::vec(any::<u8>(), 0..40)
         ) {
             let payload = Bytes::from([&[start], rest.as_slice()].concat());
             if let Ok(request) = Request::decode(&payload) {
@@ -308,6 +316,7 @@ mod tests {
                     7 => rest.len() == 1,
                     11 => rest.len() == 24,
                     14 => rest.len() == 8,
+                    15 => rest.len() >= 8,
                     _ => false,
                 };
                 prop_assert!(!expected);

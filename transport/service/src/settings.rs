@@ -6,6 +6,7 @@
 use core::ops::RangeInclusive;
 
 use crate::context::ApplyError;
+use crate::verdict::{Attempt, Extent};
 
 /// The settings of an application with commands of the type `C`. Its state stores those from the log.
 pub trait Settings<C> {
@@ -29,6 +30,12 @@ pub trait Settings<C> {
 
     /// Whether the state must be committed before the next command, to stay within the settings.
     fn need_commit(&self) -> bool;
+
+    /// Says how to execute the next command, if not in the default way.
+    fn prepare(&mut self, attempt: Attempt);
+
+    /// What the last command has shown. After a local error, it counts as small.
+    fn extent(&self) -> Extent;
 }
 
 /// What a leader has to do about its settings before it proposes a command.

@@ -3,12 +3,15 @@
 use core::fmt;
 use core::ops::RangeInclusive;
 use core::task::{Poll, ready};
+use core::time::Duration;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use synod_service::internal::{Condition, Fingerprint, FrozenFingerprint, Interrupt, Settings};
+use synod_service::internal::{
+    Attempt, Condition, Extent, Fingerprint, FrozenFingerprint, Interrupt, Settings,
+};
 use synod_service::{App, ApplyError, Frozen, Note, Queries, State, StoreError};
 
 use crate::database::Database;
@@ -20,6 +23,7 @@ use crate::transaction::Transaction;
 
 const DEFAULT_CACHE_BYTES: u64 = 1 << 20;
 const DEFAULT_MAX_STEPS: u64 = 500_000_000;
+const DEFAULT_MAX_DURATION: Duration = Duration::from_secs(120);
 
 /// The index and the time of a command, and its timers.
 pub type Context<A> = synod_service::Context<Sqlite<A>>;
@@ -108,6 +112,7 @@ impl<A: SqlApp> Sqlite<A> {
             cache_bytes: DEFAULT_CACHE_BYTES,
             max_bytes: None,
             max_steps: DEFAULT_MAX_STEPS,
+            max_duration: DEFAULT_MAX_DURATION,
         };
         Self { options, role }
     }
@@ -132,6 +137,14 @@ impl<A: SqlApp> Sqlite<A> {
     #[must_use]
     pub fn with_max_steps(mut self, steps: u64) -> Self {
         self.options.max_steps = steps;
+        self
+    }
+
+    /// How long one command may take on the leader, with its migrations. A longer one is undone and refused on all replicas. That ends a
+    /// recursion whose values keep growing, and whose steps therefore get slower and slower. The default is two minutes.
+    #[must_use]
+    pub fn with_max_duration(mut self, duration: Duration) -> Self {
+        self.options.max_duration = duration;
         self
     }
 
@@ -272,7 +285,17 @@ impl<A: SqlApp> Settings<A::Command> for Sqlite<A> {
     }
 
     fn need_commit(&self) -> bool {
-        self.database().is_ok_and(Database::needs_checkpoint)
+        self.database().is_ok_and(|it| it.extent != Extent::Small || it.needs_checkpoint())
+    }
+
+    fn prepare(&mut self, attempt: Attempt) {
+        if let Ok(database) = self.database_mut() {
+            database.attempt = attempt;
+        }
+    }
+
+    fn extent(&self) -> Extent {
+        self.database().map_or(Extent::Small, |it| it.extent)
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::SystemTime;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
 use synod_service::Note;
-use synod_service::internal::Condition;
+use synod_service::internal::{Attempt, Condition, Extent};
 
 use crate::damage::Monitor;
 use crate::error::Error;
@@ -25,6 +25,7 @@ use crate::schema::{self, Drops, Schema};
 use crate::settings::{self, DATABASE_FORMAT, Limits, Options, Size};
 use crate::temporary::TemporaryFiles;
 use crate::transaction::Transaction;
+use crate::work::Work;
 use crate::{functions, math, snapshot};
 
 const FILE: &str = "state.sqlite";
@@ -55,6 +56,12 @@ pub(crate) struct Database {
     source: Source,
     options: Options,
     schema: Schema,
+    /// See [`Schema::least_value_bytes`].
+    least_value_bytes: u64,
+    /// How to execute the next command.
+    pub(crate) attempt: Attempt,
+    /// What the last command has shown, until the next commit.
+    pub(crate) extent: Extent,
     /// `None` until the log has settings.
     limits: Option<Limits>,
     /// Whether the log lacks SQL of this program.
@@ -111,7 +118,7 @@ impl Database {
     pub(crate) fn read(&self) -> Result<&Transaction, Error> {
         self.check_readable()?;
         self.set_math(true)?;
-        self.tx.guard.reset(SystemTime::now(), Some(self.options.max_steps));
+        self.tx.guard.reset(SystemTime::now(), Work::up_to(Some(self.options.max_steps)));
         Ok(&self.tx)
     }
 
@@ -203,6 +210,8 @@ impl Database {
         if self.is_restoring {
             self.configure(false)?;
             self.truncate_log()?;
+        } else if self.extent == Extent::Large {
+            self.truncate_log()?;
         }
         self.load()?;
         self.has_lost_commands = false;
@@ -240,9 +249,16 @@ impl Database {
         let mut this = Self {
             readers: Pool::default(),
             tx: Transaction::new(connection, guard, 0),
-            source: Source { path, cache_bytes: options.cache_bytes, witness: monitor.witness() },
+            source: Source {
+                path: path.into(),
+                cache_bytes: options.cache_bytes,
+                witness: monitor.witness(),
+            },
             options,
             schema: Schema::default(),
+            least_value_bytes: 0,
+            attempt: Attempt::default(),
+            extent: Extent::default(),
             limits: None,
             has_new_scripts: true,
             size: Size::default(),
@@ -328,10 +344,11 @@ impl Database {
         self.has_new_scripts = !settings::missing_scripts(connection, scripts, self.tx.version)?.is_empty();
         self.tx.guard.lock().has_external_content = self.schema.has_external_content;
         growth::remove_triggers(connection)?;
-        self.tx.has_recursion = self.schema.has_recursion;
+        self.tx.limits_results = self.limits.is_some();
         if self.limits.is_some_and(|it| it.room.counts_all()) {
             growth::add_triggers(connection)?;
         }
+        self.least_value_bytes = self.schema.least_value_bytes(connection)?;
         self.clear_caches()
     }
 
@@ -397,6 +414,7 @@ impl Database {
             self.size = Size::of(&self.tx.connection, growth)?;
         }
         self.tx.own("/*synod*/ COMMIT", [])?;
+        self.extent = Extent::Small;
         if self.is_restoring {
             self.configure(false)?;
         }
@@ -411,8 +429,9 @@ impl Database {
     /// Ends the transaction after a local error, so that a stalled replica doesn't hold the write lock, or the space that was missing.
     fn abandon(&mut self, error: Error) -> Error {
         self.monitor.witness().note(&error);
-        let rolled_back =
-            self.rollback().and_then(|()| if error.is_full() { self.truncate_log() } else { Ok(()) });
+        let rolled_back = self.rollback().and_then(|()| {
+            if error.is_full() || self.extent == Extent::Excessive { self.truncate_log() } else { Ok(()) }
+        });
         self.has_lost_commands = true;
         match rolled_back {
             Ok(()) => error,

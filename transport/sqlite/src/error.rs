@@ -46,6 +46,11 @@ impl Error {
         self.code == Some(ffi::SQLITE_FULL)
     }
 
+    /// Whether SQLite has run out of disk space or memory. It reports a full disk as an I/O error if that hits the index of its write-ahead log.
+    pub(crate) fn is_shortage(&self) -> bool {
+        matches!(self.code, Some(ffi::SQLITE_FULL | ffi::SQLITE_IOERR_SHMSIZE | ffi::SQLITE_NOMEM))
+    }
+
     /// Whether the file is damaged. The extended codes aren't proof of that, because the application's SQL can cause them on all replicas.
     pub(crate) fn is_damage(&self) -> bool {
         matches!(self.code, Some(ffi::SQLITE_CORRUPT | ffi::SQLITE_NOTADB))

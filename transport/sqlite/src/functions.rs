@@ -1,19 +1,20 @@
 //! Replaces the SQL functions whose results would differ between replicas.
 //!
-//! A function of a connection hides the built-in one everywhere, also in defaults, triggers and views. None of ours is marked as deterministic,
-//! so SQLite refuses them in indexes and generated columns, where a value of `'now'` would corrupt the index.
+//! A function of a connection hides the built-in one everywhere, also in defaults, triggers and views. Only `format` is marked as deterministic,
+//! so SQLite refuses the others in indexes and generated columns, where a value of `'now'` would corrupt the index.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::{ToSqlOutput, Value, ValueRef};
-use rusqlite::{Connection, params_from_iter};
+use rusqlite::{Connection, ToSql, params_from_iter};
 
 use crate::error::Error;
 use crate::growth;
 use crate::guard::Guard;
 
 const MAX_RANDOM_BYTES: usize = 1 << 20;
+const FLAGS: FunctionFlags = FunctionFlags::SQLITE_UTF8.union(FunctionFlags::SQLITE_INNOCUOUS);
 
 /// The refused functions, each with advice for the error. Their results depend on the history of the connection, or on the build of SQLite.
 const REFUSED: [(&str, &str); 9] = [
@@ -58,11 +59,17 @@ pub(crate) fn install(connection: &Connection, guard: &Guard) -> Result<(), Erro
     let grow =
         |guard: &Guard, call: &Context<'_>| guard.grow(call.get(0)?, call.get(1)?).map(|()| Value::Null);
     define(connection, guard, (growth::FUNCTION, 2), Box::new(grow))?;
-    let calendar = Arc::new(Calendar::default());
+    let built_ins = Arc::new(BuiltIns::default());
     for (name, built_in, times) in DATES {
-        let calendar = Arc::clone(&calendar);
-        let call = move |guard: &Guard, call: &Context<'_>| calendar.call(guard, built_in, times, call);
+        let built_ins = Arc::clone(&built_ins);
+        let call = move |guard: &Guard, call: &Context<'_>| built_ins.date(guard, built_in, times, call);
         define(connection, guard, (name, -1), Box::new(call))?;
+    }
+    // The built-in function returns `NULL` for a text beyond the limit on length, which a trial lowers. This one fails like all others.
+    for name in ["format", "printf"] {
+        let (guard, built_ins) = (guard.clone(), Arc::clone(&built_ins));
+        let format = move |call: &Context<'_>| built_ins.format(call).map_err(|error| report(&guard, error));
+        connection.create_scalar_function(name, -1, FLAGS | FunctionFlags::SQLITE_DETERMINISTIC, format)?;
     }
     Ok(())
 }
@@ -75,16 +82,18 @@ fn define(
     (name, arguments): (&str, i32),
     function: Function,
 ) -> Result<(), Error> {
-    let (guard, flags) = (guard.clone(), FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS);
-    Ok(connection.create_scalar_function(name, arguments, flags, move |call| {
-        function(&guard, call).map_err(|error| {
-            // Record a local error in the guard. SQLite reports every error of a function as an error in the SQL, which would look deterministic.
-            if error.is_local() {
-                guard.fail(&error);
-            }
-            rusqlite::Error::UserFunctionError(error.into())
-        })
+    let guard = guard.clone();
+    Ok(connection.create_scalar_function(name, arguments, FLAGS, move |call| {
+        function(&guard, call).map_err(|error| report(&guard, error))
     })?)
+}
+
+/// Records a local error in the guard. SQLite reports every error of a function as an error in the SQL, which would look deterministic.
+fn report(guard: &Guard, error: Error) -> rusqlite::Error {
+    if error.is_local() {
+        guard.fail(&error);
+    }
+    rusqlite::Error::UserFunctionError(error.into())
 }
 
 /// SplitMix64. It must never change, because replicas of different versions execute the same command.
@@ -108,18 +117,33 @@ fn random_blob(guard: &Guard, call: &Context<'_>) -> Result<Value, Error> {
     Ok(Value::Blob(core::iter::repeat_with(|| next_random(guard)).flatten().take(len).collect()))
 }
 
-/// An empty database that still has the built-in date functions. It is opened when it is first needed.
+/// An empty database that still has the built-in functions. It is opened when it is first needed.
 #[derive(Default)]
-struct Calendar(Mutex<Option<Connection>>);
+struct BuiltIns(Mutex<Option<Connection>>);
 
-impl Calendar {
-    /// Calls a built-in function, with the time of the command in place of each argument that means the present.
-    fn call(&self, guard: &Guard, name: &str, times: &[usize], call: &Context<'_>) -> Result<Value, Error> {
+/// A text that needn't be UTF-8.
+struct RawText(Vec<u8>);
+
+impl ToSql for RawText {
+    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
+        Ok(ToSqlOutput::Borrowed(ValueRef::Text(&self.0)))
+    }
+}
+
+impl BuiltIns {
+    fn format(&self, call: &Context<'_>) -> Result<Option<RawText>, Error> {
         let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let connection = match &mut *slot {
-            Some(connection) => connection,
-            empty => empty.insert(Connection::open_in_memory()?),
-        };
+        let arguments = (0..call.len()).map(|at| ToSqlOutput::Borrowed(call.get_raw(at)));
+        let sql = format!("SELECT format({})", vec!["?"; call.len()].join(","));
+        Ok(opened(&mut slot)?.prepare_cached(&sql)?.query_row(params_from_iter(arguments), |row| {
+            Ok(row.get_ref(0)?.as_bytes_or_null()?.map(|text| RawText(text.to_vec())))
+        })?)
+    }
+
+    /// Calls a built-in function, with the time of the command in place of each argument that means the present.
+    fn date(&self, guard: &Guard, name: &str, times: &[usize], call: &Context<'_>) -> Result<Value, Error> {
+        let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let connection = opened(&mut slot)?;
         let mut given: Vec<_> = (0..call.len()).map(|at| call.get_raw(at)).collect();
         if times == [given.len()] {
             given.push(ValueRef::Text(b"now"));
@@ -139,6 +163,13 @@ impl Calendar {
         arguments.extend(wants_subseconds.then(|| "subsec".into()));
         let sql = format!("SELECT {name}({})", vec!["?"; arguments.len()].join(","));
         Ok(connection.prepare_cached(&sql)?.query_row(params_from_iter(arguments), |row| row.get(0))?)
+    }
+}
+
+fn opened(slot: &mut Option<Connection>) -> Result<&Connection, Error> {
+    match slot {
+        Some(connection) => Ok(connection),
+        empty => Ok(empty.insert(Connection::open_in_memory()?)),
     }
 }
 

@@ -4,7 +4,8 @@
 //! triggers add up the rows that it writes, which are the same everywhere. The leader corrects the drift of that estimate through the
 //! [settings](crate::settings). Triggers slow a database down. So it has them only with a limit or a tight disk.
 //!
-//! They can't stop a recursion without end, because SQLite collects its rows in a temporary file before the first trigger runs. Steps do that.
+//! They can't stop a recursion without end, because SQLite collects its rows in a temporary file before the first trigger runs. A
+//! [trial](crate::trial) does that.
 
 use core::fmt::Write as _;
 
@@ -20,8 +21,6 @@ pub(crate) const FUNCTION: &str = "_synod_grow";
 const ENTRY_BYTES: usize = 12;
 /// What a row of a virtual table counts. Such a table can't have triggers, so only the number of its rows is known.
 const VIRTUAL_ROW_BYTES: i64 = 256;
-/// What one step of a recursion is assumed to write. That is a row of about 200 bytes in each round.
-const BYTES_PER_STEP: u64 = 16;
 /// SQLite limits the depth of an expression, so a sum has at most this many terms.
 const TERMS: usize = 100;
 /// A changed page goes to the write-ahead log and to the journal of its savepoint. The third copy is a margin for the other replicas.
@@ -34,7 +33,7 @@ pub(crate) struct Room {
     pub(crate) ceiling: Option<(u64, i64)>,
     /// The free bytes of the leader's disk, if changing the whole database would need more.
     pub(crate) free_bytes: Option<u64>,
-    /// How many bytes a recursion may write, so that it fits on the leader's disk. `None` if that disk's size is unknown.
+    /// How many bytes a command may write without a verdict, so that it fits on the leader's disk. `None` if that disk's size is unknown.
     pub(crate) max_growth: Option<u64>,
 }
 
@@ -60,11 +59,6 @@ pub(crate) struct Growth {
 impl Growth {
     pub(crate) fn continue_from(&mut self, total: i64, room: Option<Room>) {
         (self.total, self.room) = (total, room.unwrap_or_default());
-    }
-
-    /// How many steps a command with a recursion may take.
-    pub(crate) fn recursive_steps(&self) -> Option<u64> {
-        self.room.max_growth.map(|bytes| bytes / BYTES_PER_STEP)
     }
 
     pub(crate) fn begin_command(&mut self) {

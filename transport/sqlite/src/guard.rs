@@ -46,7 +46,9 @@ pub(crate) struct Shared {
     pub(crate) failure: Option<Error>,
     /// Whether statements are interrupted. `failure` says why, and later errors only follow from that.
     is_stopped: bool,
-    work: Work,
+    pub(crate) work: Work,
+    /// Whether a value has exceeded the length for a small command.
+    pub(crate) is_too_wide: bool,
     pub(crate) growth: Growth,
     /// Whether the application keeps a full-text index in step with its content itself.
     pub(crate) has_external_content: bool,
@@ -65,6 +67,13 @@ impl Shared {
     fn stop(&mut self, error: &Error) {
         self.fail(error);
         self.is_stopped = true;
+    }
+
+    fn note_length(&mut self, error: &Error) {
+        if error.code() == Some(rusqlite::ffi::SQLITE_TOOBIG) && self.work.value_bytes().is_some() {
+            self.is_too_wide = true;
+            self.fail(error);
+        }
     }
 
     fn note_row(&mut self, action: Action, table: &str, rowid: i64) {
@@ -118,11 +127,10 @@ impl Guard {
     }
 
     /// Forgets what earlier commands and queries have left behind. Returns the time since the Unix epoch.
-    pub(crate) fn reset(&self, now: SystemTime, max_steps: Option<u64>) -> Duration {
+    pub(crate) fn reset(&self, now: SystemTime, work: Work) -> Duration {
         let mut shared = self.lock();
-        (shared.failure, shared.denial, shared.is_stopped) = (None, None, false);
-        (shared.now, shared.work) =
-            (now.duration_since(UNIX_EPOCH).unwrap_or_default(), Work::up_to(max_steps));
+        (shared.failure, shared.denial, shared.is_stopped, shared.is_too_wide) = (None, None, false, false);
+        (shared.now, shared.work) = (now.duration_since(UNIX_EPOCH).unwrap_or_default(), work);
         shared.growth.begin_command();
         shared.now
     }
@@ -133,9 +141,13 @@ impl Guard {
         statement: &mut Statement<'_>,
         run: impl FnOnce(&mut Statement<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let ticks_before = self.lock().work.ticks;
+        let begun = self.lock().work.begin();
+        let ticks_before = begun.inspect_err(|error| self.fail(error))?;
         let outcome = run(statement);
         let mut shared = self.lock();
+        if let Err(error) = &outcome {
+            shared.note_length(error);
+        }
         let counted = shared.work.add(statement.reset_status(StatementStatus::VmStep), ticks_before);
         // A local error takes precedence, because it may have changed the count.
         match counted {
@@ -147,11 +159,13 @@ impl Guard {
         }
     }
 
-    /// Limits the steps of the current command to those whose rows fit on the disk.
-    pub(crate) fn expect_recursion(&self) {
+    /// Precedes each statement. A long one ends a narrow attempt, because SQLite would take a literal beyond the limit on length for `NULL`.
+    pub(crate) fn announce(&self, sql: &str) {
         let mut shared = self.lock();
-        if let Some(steps) = shared.growth.recursive_steps() {
-            shared.work.fit_disk(steps);
+        shared.work.parse();
+        if shared.work.value_bytes().is_some_and(|most| sql.len() as u64 > most / 2) {
+            shared.is_too_wide = true;
+            shared.fail(&Error::refused("the statement is long"));
         }
     }
 
@@ -190,6 +204,7 @@ impl Guard {
         run().map_err(|error| {
             let mut shared = self.lock();
             shared.witness.note(&error);
+            shared.note_length(&error);
             let denial = shared.denial.take();
             if shared.is_stopped {
                 return shared.failure.clone().unwrap_or(error);

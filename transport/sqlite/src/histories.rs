@@ -119,7 +119,7 @@ impl Group {
             return Ok(());
         }
         while let Some(settings) =
-            self.nodes[leader].replica.settings(u64::MAX).unwrap().filter(|_| self.logs_settings)
+            self.nodes[leader].replica.settings(1 << 30).unwrap().filter(|_| self.logs_settings)
         {
             self.append(settings.into());
             assert_eq!(self.catch_up(leader)?, None);
@@ -162,7 +162,11 @@ impl Group {
             match applied {
                 Ok(()) if batch.len() == rest.len() => return Ok(None),
                 Ok(()) => {}
-                Err(StoreError::Stalled(why)) => return Ok(Some(why)),
+                Err(StoreError::Stalled(why)) => match replica.awaited_verdict() {
+                    // No command here is excessive, so every leader has the same verdict.
+                    Some(verdict) => replica.take_verdict(verdict.own),
+                    None => return Ok(Some(why)),
+                },
                 Err(error) => panic!("{error}"),
             }
         }

@@ -21,6 +21,7 @@ mod syntax;
 mod table;
 mod temporary;
 mod transaction;
+mod trial;
 mod work;
 
 pub use app::{Context, SqlApp, Sqlite};

@@ -1,7 +1,7 @@
 //! Connections that read a database while commands continue.
 
 use core::task::Poll;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use rusqlite::{Connection, OpenFlags};
@@ -17,7 +17,7 @@ const PAUSE_BYTES: u64 = 32 << 20;
 /// How to open them.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
-    pub(crate) path: PathBuf,
+    pub(crate) path: Arc<Path>,
     pub(crate) cache_bytes: u64,
     pub(crate) witness: Witness,
 }
@@ -90,7 +90,7 @@ impl Pool {
                 tx.version = begin(&tx.connection)?;
                 tx
             }
-            None => source.reader()?,
+            None => Transaction { limits_results: true, ..source.reader()? },
         };
         lock(&self.0).lent += 1;
         let running = Arc::new(Mutex::new(vec![tx.guard.clone()]));

@@ -32,8 +32,6 @@ pub(crate) struct Schema {
     pub(crate) has_external_content: bool,
     /// The quoted names of the tables with the options of full-text indexes.
     pub(crate) full_text_configs: Vec<String>,
-    /// Whether a view or a trigger may be recursive.
-    pub(crate) has_recursion: bool,
 }
 
 impl Schema {
@@ -63,19 +61,17 @@ impl Schema {
             .map(|it| format!("{}_config", it.name))
             .filter(|name| others.iter().any(|it| it.name == *name));
         let full_text_configs = configs.map(|name| quote(&name)).collect();
-        let mut select =
-            connection.prepare("SELECT sql FROM sqlite_schema WHERE type IN ('view', 'trigger')")?;
-        let definitions: Vec<String> = select.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?;
-        let has_recursion = definitions.iter().any(|sql| syntax::may_recurse(sql));
-        let this = Self {
-            mismatch,
-            has_sequences,
-            has_virtual_tables,
-            has_external_content,
-            full_text_configs,
-            has_recursion,
-        };
+        let this =
+            Self { mismatch, has_sequences, has_virtual_tables, has_external_content, full_text_configs };
         Ok((this, run.len().saturating_sub(1)))
+    }
+
+    /// The lowest limit on length under which SQLite itself works. It must be able to read the schema, and FTS5 doesn't notice if one of its pages
+    /// is too long. Those have up to 64 KiB and a token of 32 KiB.
+    pub(crate) fn least_value_bytes(&self, connection: &Connection) -> Result<u64, Error> {
+        let sql = "SELECT 2 * max(octet_length(sql)) FROM (SELECT sql FROM sqlite_schema UNION ALL SELECT sql FROM sqlite_temp_schema)";
+        let for_schema: u64 = connection.query_row(sql, [], |row| row.get(0))?;
+        Ok(for_schema.max(if self.has_virtual_tables { 256 << 10 } else { 0 }))
     }
 }
 

@@ -32,7 +32,7 @@ const SPARE_BYTES: u64 = 4 * PAGE_BYTES;
 /// For how long, and for how many changed rows, a size may be used if no limit is near.
 const RECENT: Duration = Duration::from_millis(20);
 const RECENT_ROWS: u64 = 100;
-/// A recursion may always write this much, which takes a million steps.
+/// A small command may always write this much. With less, ordinary commands would need verdicts.
 const MIN_GROWTH: u64 = 16_000_000;
 
 /// `PRAGMA user_version` of a database with settings. Release 2078c7b4 refuses it.
@@ -50,6 +50,7 @@ pub(crate) struct Options {
     pub(crate) cache_bytes: u64,
     pub(crate) max_bytes: Option<u64>,
     pub(crate) max_steps: u64,
+    pub(crate) max_duration: Duration,
 }
 
 /// The limits that the log has set.

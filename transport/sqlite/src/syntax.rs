@@ -50,25 +50,10 @@ pub(crate) fn drops_table(sql: &str) -> bool {
     has_pair(sql, ["DROP", "TABLE"])
 }
 
-/// Whether it may have a recursive `WITH` clause, in which the word `RECURSIVE` is optional.
-pub(crate) fn may_recurse(sql: &str) -> bool {
-    // Most statements need no second pass over their tokens.
-    let has_letters = sql.as_bytes().windows(5).any(|it| it.eq_ignore_ascii_case(b"UNION"));
-    has_letters && has_word(sql, "WITH") && has_word(sql, "UNION")
-}
-
-pub(crate) fn may_insert(sql: &str) -> bool {
-    has_word(sql, "INTO")
-}
-
 /// The definition of a virtual table from `USING` on, in a form that doesn't depend on spaces or case.
 pub(crate) fn module_of(sql: &str) -> String {
     let tokens = Tokens(sql).skip_while(|it| !it.eq_ignore_ascii_case("USING"));
     Vec::from_iter(tokens).join(" ").to_ascii_lowercase()
-}
-
-fn has_word(sql: &str, word: &str) -> bool {
-    Tokens(sql).any(|it| it.eq_ignore_ascii_case(word))
 }
 
 /// Whether the definition of a virtual table has the option `content`, and not just a column of that name.

@@ -6,10 +6,14 @@ use rusqlite::{Connection, Params, Row, Statement};
 
 use crate::error::Error;
 use crate::guard::{Author, Guard};
-use crate::syntax::{check_statement, may_insert, may_recurse};
+use crate::syntax::check_statement;
 
 /// The prefix of our own cached statements. They were prepared without restrictions, so the application must not get them from the cache.
 pub(crate) const OWN: &str = "/*synod*/";
+/// How much `query_all` collects, so that an endless result can't take all memory.
+const MAX_RESULT_BYTES: usize = 1 << 30;
+/// What a value counts besides its text.
+const VALUE_BYTES: usize = 8;
 
 /// Runs the SQL of a command or a query.
 ///
@@ -22,13 +26,13 @@ pub struct Transaction {
     /// How many migrations the database has.
     pub(crate) version: usize,
     pub(crate) is_writable: bool,
-    /// Whether a view or a trigger may be recursive, which the text of a statement doesn't show.
-    pub(crate) has_recursion: bool,
+    /// Whether [`MAX_RESULT_BYTES`] applies.
+    pub(crate) limits_results: bool,
 }
 
 impl Transaction {
     pub(crate) fn new(connection: Connection, guard: Guard, version: usize) -> Self {
-        Self { connection, guard, version, is_writable: false, has_recursion: false }
+        Self { connection, guard, version, is_writable: false, limits_results: false }
     }
 
     /// Runs a statement, and returns how many rows it has inserted, updated or deleted.
@@ -80,15 +84,24 @@ impl Transaction {
     /// Converts all rows of the result.
     ///
     /// # Errors
-    /// If the statement or a conversion fails.
+    /// If the statement or a conversion fails, or if the rows exceed 1 GiB. A [reader](crate::Sqlite::reader) has no such limit.
     pub fn query_all<T>(
         &self,
         sql: &str,
         params: impl Params,
         mut convert: impl FnMut(&Row<'_>) -> rusqlite::Result<T>,
     ) -> Result<Vec<T>, Error> {
-        let mut all = Vec::new();
-        self.for_each(sql, params, |row| Ok(convert(row).map(|it| all.push(it))?))?;
+        let (mut all, mut bytes) = (Vec::new(), 0_usize);
+        self.for_each(sql, params, |row| {
+            for at in 0..row.as_ref().column_count() {
+                bytes =
+                    bytes.saturating_add(VALUE_BYTES + row.get_ref(at)?.as_bytes().map_or(0, <[u8]>::len));
+            }
+            if self.limits_results && bytes > MAX_RESULT_BYTES {
+                return Err(Error::refused("the result exceeds 1 GiB; end its recursion, or use `for_each`"));
+            }
+            Ok(convert(row).map(|it| all.push(it))?)
+        })?;
         Ok(all)
     }
 
@@ -124,9 +137,6 @@ impl Transaction {
         run: impl FnOnce(&mut Statement<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         self.check(sql)?;
-        if self.is_writable {
-            self.look_for_recursion(sql);
-        }
         self.guard.run(Author::Application, || {
             let mut statement = self.connection.prepare_cached(sql)?;
             if !self.is_writable && !statement.readonly() {
@@ -136,17 +146,12 @@ impl Transaction {
         })
     }
 
-    pub(crate) fn look_for_recursion(&self, sql: &str) {
-        if may_recurse(sql) || (self.has_recursion && may_insert(sql)) {
-            self.guard.expect_recursion();
-        }
-    }
-
     fn check(&self, sql: &str) -> Result<(), Error> {
         // Fail if SQLite has ended the transaction. Otherwise this statement would be committed by itself.
         if self.is_writable && self.connection.is_autocommit() {
             self.guard.fail(&Error::local("SQLite has ended the transaction"));
         }
+        self.guard.announce(sql);
         if let Some(failure) = self.guard.obstacle(self.is_writable) {
             return Err(failure);
         }

@@ -2,9 +2,11 @@
 //!
 //! The count of a statement is exact, but known only at its end. SQLite's progress handler also counts the parsing of SQL, which depends on
 //! what a replica has cached. So the handler only stops a statement that is far beyond the limit, and the exact count decides all other cases.
-//! The statements inside a virtual table are in the handler's count alone, which can differ by a few thousand between replicas.
+//! The statements inside a virtual table are in the handler's count alone, which can differ by a few thousand between replicas. So in a
+//! [trial](crate::trial), the leader's verdict decides about that limit too.
 
 use crate::error::Error;
+use crate::trial::{Counts, Trial};
 
 /// The progress handler runs once in this many instructions.
 pub(crate) const TICK: u16 = 1000;
@@ -15,12 +17,16 @@ const SLACK: u64 = 1_000_000;
 #[derive(Debug, Default)]
 pub(crate) struct Work {
     limit: Option<u64>,
-    /// Whether the room on the disk has lowered the limit.
-    is_for_disk: bool,
     /// The exact count of the statements that have ended.
     done: u64,
     /// The handler's count.
-    pub(crate) ticks: u64,
+    ticks: u64,
+    /// The steps of the running statement, if the handler counts nothing else.
+    running: Option<u64>,
+    has_virtual_tables: bool,
+    trial: Option<Trial>,
+    /// Whether a limit has ended the command.
+    pub(crate) is_exhausted: bool,
 }
 
 impl Work {
@@ -28,16 +34,38 @@ impl Work {
         Self { limit, ..Self::default() }
     }
 
-    /// Lowers the limit, so that a recursion can't fill the disk.
-    pub(crate) fn fit_disk(&mut self, steps: u64) {
-        if self.limit.is_some_and(|limit| steps < limit) {
-            (self.limit, self.is_for_disk) = (Some(steps), true);
-        }
+    pub(crate) fn in_trial(self, trial: Trial, has_virtual_tables: bool) -> Self {
+        Self { trial: Some(trial), has_virtual_tables, ..self }
+    }
+
+    /// The limit on the length of values, if it is lower than SQLite's own.
+    pub(crate) fn value_bytes(&self) -> Option<u64> {
+        self.trial.as_ref()?.value_bytes()
+    }
+
+    pub(crate) fn is_large(&self) -> bool {
+        self.trial.as_ref().is_some_and(|it| it.is_large(self.counts()))
+    }
+
+    pub(crate) fn may_give_up(&self) -> bool {
+        self.trial.as_ref().is_some_and(|it| it.may_give_up(self.counts()))
+    }
+
+    /// Notes that a statement is about to be parsed, perhaps while another one runs.
+    pub(crate) fn parse(&mut self) {
+        self.running = None;
+    }
+
+    /// Notes that a prepared statement begins, and returns the handler's count.
+    pub(crate) fn begin(&mut self) -> Result<u64, Error> {
+        self.running = Some(0).filter(|_| !self.has_virtual_tables);
+        self.check(self.done).map(|()| self.ticks)
     }
 
     /// Counts a call of the progress handler.
     pub(crate) fn tick(&mut self) -> Result<(), Error> {
         self.ticks = self.ticks.saturating_add(TICK.into());
+        self.running = self.running.map(|steps| steps.saturating_add(TICK.into()));
         self.check(self.ticks.saturating_sub(self.limit.unwrap_or(0) / 8 + SLACK))
     }
 
@@ -46,20 +74,24 @@ impl Work {
         let counter = u64::from(u32::from_le_bytes(counter.to_le_bytes()));
         let wrapped =
             (self.ticks.saturating_sub(ticks_before) + (1 << 31)).saturating_sub(counter) >> 32 << 32;
-        self.done = self.done.saturating_add(wrapped + counter);
+        (self.done, self.running) = (self.done.saturating_add(wrapped + counter), None);
         self.check(self.done)
     }
 
-    fn check(&self, count: u64) -> Result<(), Error> {
-        match self.limit.filter(|limit| count > *limit) {
-            Some(limit) if self.is_for_disk => Err(Error::refused(format!(
-                "the disk has too little room for a recursion of more than {limit} steps; end it, split it up, or free space"
-            ))),
+    fn counts(&self) -> Counts {
+        Counts { steps: self.done.saturating_add(self.running.unwrap_or(0)), ticks: self.ticks }
+    }
+
+    fn check(&mut self, count: u64) -> Result<(), Error> {
+        let counts = self.counts();
+        let checked = match self.limit.filter(|limit| count > *limit) {
             Some(limit) => Err(Error::refused(format!(
                 "the SQL takes more than {limit} steps; end its recursion, split it up, or raise `Sqlite::with_max_steps`"
             ))),
-            None => Ok(()),
-        }
+            None => self.trial.as_mut().map_or(Ok(()), |it| it.check(counts)),
+        };
+        self.is_exhausted |= checked.is_err();
+        checked
     }
 }
 

@@ -120,3 +120,34 @@ async fn full_disks_refuse_a_large_deletion_with_advice_that_works() {
         cluster.stop().await;
     }
 }
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_command_that_outgrows_the_disks_is_refused() {
+    if !is_inside() {
+        return;
+    }
+    let too_large = [
+        "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) INSERT INTO t (v) SELECT i || hex(zeroblob(2000)) FROM n",
+        "WITH n(path) AS (SELECT '' UNION SELECT path || '/directory' FROM n) SELECT count(*) FROM n",
+        "INSERT INTO t (v) SELECT a.v || b.v FROM t AS a, t AS b",
+        "UPDATE t SET v = k || hex(zeroblob(100000))",
+        "INSERT INTO t (v) VALUES (zeroblob(100000000))",
+    ];
+    for group in GROUPS {
+        let cluster = Cluster::with_rows(group, 1000).await;
+        let call = async |sql: &str| cluster.client.call(&script(&[sql])).await;
+        for (round, sql) in too_large.iter().cycle().take(2 * too_large.len()).enumerate() {
+            if round == too_large.len() {
+                cluster.nodes[0].stop().await;
+            }
+            let refusal = call(sql).await;
+            let has_advice = matches!(&refusal, Err(CallError::Refused(why)) if why.contains("split it up"));
+            assert!(has_advice, "{sql}: {refusal:?}");
+            // For a moment, the nodes may still take their disks for full.
+            until(async || call("INSERT INTO t (v) VALUES (random())").await.is_ok()).await;
+        }
+        assert_eq!(call("SELECT count(*) FROM t").await.unwrap(), "1010");
+        cluster.stop().await;
+    }
+}

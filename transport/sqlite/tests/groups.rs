@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use synod::testing::MemoryNetwork;
 use synod::{CallError, Client, Node, Query, Replica};
 use synod_kit::Wait;
-use synod_sqlite::Sqlite;
 use synod_sqlite::rusqlite::Connection;
+use synod_sqlite::{Context, Error, SqlApp, Sqlite, Transaction};
 
 use crate::nodes::{Hosts, set_timeouts};
 use crate::support::{Schema, Script, Scripts, app, rows, schema, script};
@@ -151,6 +151,68 @@ async fn commands_beyond_a_limit_are_refused_and_the_rest_works() {
             has_posts(&hosts, at, group, "small").await;
             until(async || node.check_ready().await.is_ok()).await;
         }
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_replay_and_a_recovery_find_the_verdicts_in_the_log() {
+    let slow = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 300000) INSERT INTO posts (text) SELECT max(i) FROM n";
+    for group in GROUPS {
+        let hosts = hosts();
+        let builder = |time| {
+            let new = move || app::<Corrected>().with_max_duration(time);
+            hosts.builder(0, new()).group_kind("sql", new)
+        };
+        let node = builder(Duration::ZERO).start(hosts.entry(0)).await.unwrap();
+        let client = open::<Corrected>(&hosts, group).await;
+        let refusal = client.call(&script(&[slow])).await.unwrap_err();
+        assert!(refusal.to_string().contains("with_max_duration"), "{refusal}");
+        client.call(&post(0, "kept")).await.unwrap();
+        node.stop().await;
+        for recovers in [false, true] {
+            std::fs::remove_dir_all(hosts.path("0/replica-state")).unwrap();
+            if recovers {
+                builder(PATIENCE).recover().await.unwrap();
+            }
+            let node = builder(PATIENCE).start(hosts.entry(0)).await.unwrap();
+            has_posts(&hosts, 0, group, "kept").await;
+            node.stop().await;
+        }
+    }
+}
+
+/// Stands for versions of SQLite that disagree on whether a command is large.
+struct Uneven {
+    bytes: u32,
+}
+
+impl SqlApp for Uneven {
+    type Command = Script;
+    type Reply = String;
+    const SCHEMA: &str = POSTS;
+
+    fn execute(&self, tx: &Transaction, script: Script, _: &mut Context<Self>) -> Result<String, Error> {
+        tx.execute("SELECT length(zeroblob(?))", [self.bytes])?;
+        rows(tx, &script.statements.concat())
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_follower_gets_a_verdict_on_a_command_that_its_leader_has_found_small() {
+    let (hosts, mut nodes) = (hosts(), Vec::new());
+    for (at, bytes) in [1, 1, 100_000_000].into_iter().enumerate() {
+        let new = move || Sqlite::new(Uneven { bytes });
+        let builder = hosts
+            .builder(at, new())
+            .group_kind("sql", new)
+            .options(|it| it.leader_priority = u8::from(at == 0));
+        nodes.push(builder.start(hosts.entry(at)).await.unwrap());
+    }
+    for group in GROUPS {
+        open::<Corrected>(&hosts, group).await.call(&post(0, "everywhere")).await.unwrap();
+        has_posts(&hosts, 2, group, "everywhere").await;
     }
 }
 

@@ -4,9 +4,9 @@ use synod_transport::service::Service as _;
 
 use crate::support::{Plain, Rig, Script, app, rows, schema, script};
 
-const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
+pub(crate) const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
 
-fn counting(rows: u32) -> String {
+pub(crate) fn counting(rows: u32) -> String {
     format!("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT {rows})")
 }
 
@@ -109,22 +109,13 @@ fn on_a_full_disk_a_large_deletion_is_refused_with_advice() {
     rig.run("DELETE FROM t WHERE k > 0");
 }
 
-#[synod_slow::slow]
 #[test]
-fn a_recursive_insert_is_refused_before_it_fills_the_disk() {
-    schema!(
-        InView,
-        "CREATE TABLE t (k INTEGER PRIMARY KEY, v);
-        CREATE VIEW numbers AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i FROM n"
-    );
-    let (mut direct, mut hidden) = (Rig::<Plain>::new(), Rig::<InView>::new());
-    (direct.free_bytes, hidden.free_bytes) = (Some(96_000_000), Some(96_000_000));
-    let refusal = "too little room for a recursion of more than 2000000 steps";
-    direct.assert_refuses(&format!("{ENDLESS} INSERT INTO t (v) SELECT randomblob(100) FROM n"), refusal);
-    assert!(direct.directory.path().join("state.sqlite-wal").metadata().unwrap().len() < 96_000_000);
-    direct.run(&format!("{} INSERT INTO t (v) SELECT i FROM n", counting(100)));
-    assert_eq!(direct.run("SELECT count(*) FROM t"), "100");
-    hidden.assert_refuses("INSERT INTO t (v) SELECT i FROM numbers", refusal);
+fn an_endless_result_is_not_collected() {
+    let rig = Rig::<Plain>::new().leading();
+    let sql = format!("{ENDLESS} SELECT ? FROM n");
+    let refusal =
+        rig.replica.app().read().unwrap().query_all(&sql, [vec![0_u8; 1 << 20]], |_| Ok(())).unwrap_err();
+    assert!(refusal.to_string().contains("exceeds 1 GiB"), "{refusal}");
 }
 
 #[test]

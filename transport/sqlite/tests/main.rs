@@ -18,3 +18,4 @@ mod reads;
 mod repair;
 mod snapshots;
 mod support;
+mod verdicts;

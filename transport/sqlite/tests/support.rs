@@ -1,5 +1,6 @@
 //! A replica without a node, and an application whose commands are SQL.
 
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::time::Duration;
 
@@ -38,6 +39,7 @@ pub(crate) struct Script {
     pub(crate) version: usize,
     /// Turns errors into replies, as a careless application does.
     pub(crate) swallows: bool,
+    pub(crate) next_run: Option<Box<Script>>,
 }
 
 pub(crate) fn script(statements: &[&str]) -> Script {
@@ -53,7 +55,10 @@ impl<S: Schema> SqlApp for Scripts<S> {
     const SCHEMA: &str = S::SCHEMA;
     const MIGRATIONS: &[&str] = S::MIGRATIONS;
 
-    fn execute(&self, tx: &Transaction, script: Script, _: &mut Context<Self>) -> Result<String, Error> {
+    fn execute(&self, tx: &Transaction, script: Script, cx: &mut Context<Self>) -> Result<String, Error> {
+        if let Some(next) = &script.next_run {
+            cx.schedule_next(Duration::ZERO, next);
+        }
         script.statements.iter().try_fold(String::new(), |_, sql| match rows(tx, sql) {
             Err(error) if script.swallows => Ok(error.to_string()),
             result => result,
@@ -97,6 +102,8 @@ pub(crate) struct Rig<S: Schema> {
     pub(crate) directory: TempDir,
     /// If set, the replica writes its settings before each batch, as a leader with this much free space does.
     pub(crate) free_bytes: Option<u64>,
+    /// The verdicts in the log, by their prefixes. The replica adds its own where there is none.
+    pub(crate) verdicts: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 impl<S: Schema> Rig<S> {
@@ -106,7 +113,7 @@ impl<S: Schema> Rig<S> {
 
     pub(crate) fn open(mut app: Sqlite<Scripts<S>>, directory: TempDir) -> Result<Self, StoreError> {
         app.open_in(directory.path())?;
-        Ok(Self { replica: Replica::new(app)?, directory, free_bytes: None })
+        Ok(Self { replica: Replica::new(app)?, directory, free_bytes: None, verdicts: BTreeMap::new() })
     }
 
     pub(crate) fn leading(mut self) -> Self {
@@ -139,7 +146,13 @@ impl<S: Schema> Rig<S> {
         };
         let entries = Vec::from_iter(scripts.iter().zip(self.replica.last() + 1..).map(entry));
         let mut replies = Vec::new();
-        let stall = match self.replica.apply(&entries, &mut replies) {
+        let mut applied = self.replica.apply(&entries, &mut replies);
+        while let Some(awaited) = self.replica.awaited_verdict() {
+            let key = awaited.prefix.to_vec();
+            self.replica.take_verdict(self.verdicts.entry(key).or_insert(awaited.own.into()).clone().into());
+            applied = self.replica.apply(&entries[replies.len()..], &mut replies);
+        }
+        let stall = match applied {
             Ok(()) => None,
             Err(StoreError::Stalled(why)) => Some(why),
             Err(error) => panic!("{error}"),

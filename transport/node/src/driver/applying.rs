@@ -58,6 +58,7 @@ where
         }
         self.proposals.applied(turn.applied, None);
         self.reads.answered();
+        self.snapshots.freeze |= core::mem::take(&mut turn.freeze);
         if let Some(frozen) = turn.frozen.take() {
             let configuration = self.host.machine().configuration_at(turn.applied.index);
             let snapshot = SnapshotMeta { at: turn.applied, configuration, ..SnapshotMeta::default() };
@@ -73,14 +74,19 @@ where
 
     /// Gives the service its next work, unless it is still busy. Returns whether there is any.
     pub(super) fn prepare_turn(&mut self, now: Instant) -> Result<bool, HostError> {
-        if let Some(stall) = self.stall.as_ref().filter(|_| self.reads.in_flight() > 0) {
-            self.reads.fail_all(&ReadError::Stalled(stall.unapplied.cause.clone()));
+        if let Some(cause) =
+            self.stall.as_deref().and_then(Stall::failure).filter(|_| self.reads.in_flight() > 0)
+        {
+            self.reads.fail_all(&ReadError::Stalled(cause.clone()));
         }
         let Some(turn) = self.service.here() else { return Ok(false) };
         self.snapshots.behind |= self.stall.as_ref().is_some_and(|stall| stall.is_restore_due(now));
         if self.snapshots.behind {
             turn.restore_from = self.snapshots.lend_store();
             return Ok(turn.restore_from.is_some());
+        }
+        if self.stall.as_deref().and_then(Stall::awaited).is_some() {
+            return Ok(false);
         }
         turn.freeze = core::mem::take(&mut self.snapshots.freeze);
         turn.has_callers = self.proposals.in_flight() > 0;
@@ -110,13 +116,14 @@ where
     /// When [`prepare_turn`](Self::prepare_turn) or [`act_for_service`](Self::act_for_service) has something to do. A turn that ends wakes the driver itself.
     pub(super) fn service_wakes_at(&self) -> Instant {
         self.watchdog.wake_at().min(match &self.stall {
+            Some(stall) if self.can_search() && self.leads() => stall.act_at,
             Some(stall) if self.service.is_here() && !self.snapshots.behind => stall.retry_at,
             Some(_) => Instant::MAX,
             None => self.stamps.wake_at(self.leads()),
         })
     }
 
-    /// Reports a service that hangs, hands over the leadership if the service is stalled, and otherwise fires its timers.
+    /// Reports a service that hangs, gets it a verdict, hands over the leadership if the service is stalled, and otherwise fires its timers.
     pub(super) fn act_for_service(&mut self, now: Instant, timer: &Timer) -> Result<bool, HostError> {
         if let Some(why) = self.watchdog.check(now, self.applied.index) {
             tracing::error!(node = %self.host.machine().id(), "the replica is stalled: {why}");
@@ -126,12 +133,15 @@ where
         if !self.host.has_room() {
             return Ok(false);
         }
+        if self.can_search() {
+            return Ok(self.search_verdict(now)? || self.propose_verdict(now, timer)?);
+        }
         if let Some(stall) = &mut self.stall {
-            let is_due = leads && stall.resign_at <= now;
+            let is_due = leads && stall.failure().is_some() && stall.act_at <= now;
             let Some(command) = is_due.then(|| self.host.machine().resignation()).flatten() else {
                 return Ok(false);
             };
-            stall.resigned(now);
+            stall.acted(now);
             let tag = self.next_tag();
             return self.host.command(now, tag, command).map(|()| true);
         }
@@ -154,7 +164,11 @@ where
     /// Updates the stall after a restore. A restore never ends a stall, because the snapshot may not cover the commands that wait.
     fn note_restore(&mut self, unapplied: Option<Box<Unapplied>>, now: Instant) {
         match (&mut self.stall, unapplied) {
-            (Some(stall), None) => (stall.unapplied.unrestored, stall.retry_at) = (None, now),
+            (Some(stall), None) => {
+                (stall.unapplied.unrestored, stall.retry_at) = (None, now);
+                // The retry shows whether the service still needs its verdict.
+                stall.search.iter_mut().for_each(|search| search.awaited = None);
+            }
             (Some(stall), Some(mut unapplied)) => {
                 unapplied.commands = core::mem::take(&mut stall.unapplied.commands);
                 unapplied.through = stall.unapplied.through;
@@ -166,13 +180,19 @@ where
 
     /// Begins, continues or ends a stall.
     fn note_outcome(&mut self, unapplied: Option<Box<Unapplied>>, now: Instant) {
-        let (node, earlier) = (self.host.machine().id(), self.stall.take());
+        let (node, earlier) =
+            (self.host.machine().id(), self.stall.take().filter(|it| it.failure().is_some()));
         let Some(unapplied) = unapplied else {
             if earlier.is_some() {
                 tracing::info!(%node, "the replica applies commands again");
             }
             return;
         };
+        let turn = self.service.here().filter(|_| unapplied.unrestored.is_none());
+        if let Some(verdict) = turn.and_then(|it| it.service.awaited_verdict()) {
+            self.stall = Some(Box::new(Stall::until(verdict, *unapplied, now)));
+            return self.watchdog.begin_turn(now);
+        }
         if earlier.as_ref().is_none_or(|it| it.unapplied.cause != unapplied.cause) {
             tracing::error!(%node, "the replica is stalled: {}", unapplied.cause);
         }

@@ -13,7 +13,8 @@ impl<A: App> Replica<A> {
     /// A request that writes this program's migrations and limits to the log, if the application has such settings and the log has others.
     /// On the leader, propose it before a command until there is none. `synod::Node::builder` does that. Release 2078c7b4 stalls at such an entry.
     ///
-    /// `free_bytes` is the space on the disk that the commands may use, or `u64::MAX`.
+    /// `free_bytes` is the space on the disk that the commands may use. A large command then waits for a verdict, which only the driver
+    /// of `synod-node` provides. With another driver, pass `u64::MAX`.
     ///
     /// # Errors
     /// If the application's database fails.

@@ -1,0 +1,67 @@
+//! Gets a service the verdict that it waits for: the first one in the log, which the leader proposes if there is none. See `Verdicts.tla`.
+
+use synod_transport::host::HostError;
+use synod_transport::machine::Machine;
+use synod_transport::net::{Inbound, Transport};
+use synod_transport::service::Service;
+use synod_transport::store::LogStore;
+use synod_transport::time::Instant;
+
+use super::Driver;
+use crate::stall::{Search, Stall};
+use crate::timer::Timer;
+
+impl<M, S, N, V> Driver<M, S, N, V>
+where
+    M: Machine,
+    S: LogStore,
+    N: Transport + Inbound,
+    V: Service + Send + 'static,
+{
+    /// Whether a verdict is missing, and no snapshot is about to replace the entries that may have it.
+    pub(super) fn can_search(&self) -> bool {
+        self.stall.as_deref().and_then(Stall::awaited).is_some()
+            && self.service.is_here()
+            && !self.snapshots.behind
+            && self.snapshots.is_reported()
+    }
+
+    /// Searches one batch of entries, and keeps none of them. Returns false if all committed ones were searched before.
+    #[cold]
+    pub(super) fn search_verdict(&mut self, now: Instant) -> Result<bool, HostError> {
+        let (Some(stall), Some(turn)) = (self.stall.as_deref_mut(), self.service.here()) else {
+            return Ok(false);
+        };
+        let Some(Search { awaited: Some(awaited), through }) = &mut stall.search else { return Ok(false) };
+        let found = match *through {
+            None => {
+                *through = Some(self.host.applied());
+                awaited.find_in(&stall.unapplied.commands).or_else(|| awaited.find_in(&self.committed))
+            }
+            Some(searched) if searched < self.host.apply_through() => {
+                let (last, mut entries) = (self.host.apply_through(), Vec::new());
+                self.host.store().read(searched.next(), last, self.options.max_batch_bytes, &mut entries)?;
+                *through = Some(searched.plus(entries.len() as u64));
+                awaited.find_in(&entries)
+            }
+            Some(_) => return Ok(false),
+        };
+        if let Some(verdict) = found {
+            turn.service.take_verdict(verdict);
+            (stall.search, stall.retry_at) = (Some(Search { awaited: None, through: None }), now);
+        }
+        Ok(true)
+    }
+
+    /// A leader repeats its verdict after a pause, because the machine may have refused it.
+    #[cold]
+    pub(super) fn propose_verdict(&mut self, now: Instant, timer: &Timer) -> Result<bool, HostError> {
+        let leads = self.leads();
+        let Some(stall) = self.stall.as_mut().filter(|it| leads && it.act_at <= now) else {
+            return Ok(false);
+        };
+        stall.acted(now);
+        self.payloads.extend(stall.awaited().map(|it| it.own.clone()));
+        self.propose(now, timer).map(|()| true)
+    }
+}

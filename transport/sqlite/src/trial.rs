@@ -1,0 +1,103 @@
+//! Finds out whether a command is small, and stops a large one that needs more disk space or time than this replica has.
+//!
+//! SQLite doesn't say how many bytes a command writes. But a row takes several steps, and no row exceeds the limit on length. So a command within
+//! both [`Bounds`] can't fill the disk. Any other one needs the leader's verdict. A replica gives up only after twice the steps that make a
+//! command large, so all others wait for the verdict even if their counts differ a little.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::error::Error;
+
+/// The pause between two looks at the free space.
+const PAUSE: Duration = Duration::from_millis(1);
+/// What the progress handler may count beyond the steps of a small command. It includes parsing, and the statements inside virtual tables.
+const TICK_SLACK: u64 = 250_000;
+
+/// The steps of a small command, and the length of its values and rows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Bounds {
+    pub(crate) steps: u64,
+    pub(crate) value_bytes: u64,
+}
+
+impl Bounds {
+    /// Twice these steps write at most `bytes`, at four steps for each row. A step takes about as long as writing eight bytes.
+    pub(crate) fn for_room(bytes: u64) -> Self {
+        let steps = bytes.isqrt() / 2;
+        Self { steps, value_bytes: 8 * steps }
+    }
+}
+
+/// What a command has done so far.
+#[derive(Clone, Copy)]
+pub(crate) struct Counts {
+    /// At least this many steps, by the exact count.
+    pub(crate) steps: u64,
+    /// The progress handler's count.
+    pub(crate) ticks: u64,
+}
+
+/// One attempt at a command that has no verdict yet.
+#[derive(Debug)]
+pub(crate) struct Trial {
+    /// `None` if the command is large anyway.
+    bounds: Option<Bounds>,
+    database: Arc<Path>,
+    max_duration: Duration,
+    watch: Option<Watch>,
+}
+
+/// The time and the free space since a command may be given up.
+#[derive(Debug)]
+struct Watch {
+    begun: Instant,
+    looked: Instant,
+    free_bytes: u64,
+}
+
+impl Trial {
+    pub(crate) fn new(bounds: Option<Bounds>, database: Arc<Path>, max_duration: Duration) -> Self {
+        Self { bounds, database, max_duration, watch: None }
+    }
+
+    pub(crate) fn value_bytes(&self) -> Option<u64> {
+        self.bounds.map(|it| it.value_bytes)
+    }
+
+    pub(crate) fn is_large(&self, counts: Counts) -> bool {
+        self.bounds.is_none_or(|it| counts.steps > it.steps || counts.ticks > it.steps + TICK_SLACK)
+    }
+
+    pub(crate) fn may_give_up(&self, counts: Counts) -> bool {
+        self.watch.is_some() || self.is_large(Counts { steps: counts.steps / 2, ticks: counts.ticks / 2 })
+    }
+
+    /// Fails once the command has taken too long, or half of the free space. A checkpoint needs the other half.
+    pub(crate) fn check(&mut self, counts: Counts) -> Result<(), Error> {
+        if !self.may_give_up(counts) || self.watch.as_ref().is_some_and(|it| it.looked.elapsed() < PAUSE) {
+            return Ok(());
+        }
+        let directory = self.database.parent().unwrap_or(&self.database);
+        let (now, free_bytes) = (Instant::now(), fs4::available_space(directory)?);
+        let watch = self.watch.get_or_insert(Watch { begun: now, looked: now, free_bytes });
+        watch.looked = now;
+        if free_bytes < watch.free_bytes / 2 {
+            return Err(no_room());
+        }
+        if now - watch.begun > self.max_duration {
+            return Err(Error::refused(format!(
+                "the SQL takes more than {:?}; end its recursion, split it up, or raise `Sqlite::with_max_duration`",
+                self.max_duration
+            )));
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn no_room() -> Error {
+    Error::refused(
+        "the SQL needs more than half of the leader's free disk space; end its recursion, split it up, or free space",
+    )
+}
