@@ -100,6 +100,7 @@ impl Supervisor {
                 biased;
                 () = stopped => {}
                 () = this.tend_state() => {}
+                never = this.ask_for_verdicts() => match never {},
                 never = this.find_successors() => match never {},
             }
             this.replica.stored.set_successors(None);
@@ -111,9 +112,7 @@ impl Supervised {
     async fn tend_state(&self) {
         let (condition, digests) = (&self.condition, self.condition.digests());
         while needs_attention(&self.replica.handle, condition) {
-            if let Some(index) = condition.undecided() {
-                self.ask_for_verdict(index).await;
-            } else if condition.is_wrong() {
+            if condition.is_wrong() {
                 self.rebuild().await;
             } else if let Some(own) = digests.take_new() {
                 self.compare(&own).await;
@@ -124,12 +123,16 @@ impl Supervised {
     }
 
     /// A leader proposes no verdict by itself if it has found the command small, as it may with another version of SQLite.
-    async fn ask_for_verdict(&self, index: u64) {
-        sleep(self.tick()).await;
-        let leader =
-            self.replica.handle.status().leader.filter(|_| self.condition.undecided() == Some(index));
-        // The answer comes through the log. Without one, the caller asks again.
-        self.siblings.ask(Vec::from_iter(leader), ReplicaRequest::Accept { index }).await;
+    async fn ask_for_verdicts(&self) -> Infallible {
+        loop {
+            let before = self.condition.undecided();
+            sleep(self.tick()).await;
+            if let Some(index) = before.filter(|_| self.condition.undecided() == before) {
+                // The answer comes through the log.
+                let leader = self.replica.handle.status().leader;
+                self.siblings.ask(Vec::from_iter(leader), ReplicaRequest::Accept { index }).await;
+            }
+        }
     }
 
     /// Tells the protocol which voters can take over from this stalled replica. Without that, stalled replicas would pass the leadership around.

@@ -51,6 +51,11 @@ impl Error {
         matches!(self.code, Some(ffi::SQLITE_FULL | ffi::SQLITE_IOERR_SHMSIZE | ffi::SQLITE_NOMEM))
     }
 
+    /// Whether a value has exceeded the limit on length, or the error's own message has, which SQLite then leaves empty.
+    pub(crate) fn is_too_long(&self) -> bool {
+        self.code.is_some_and(|code| code == ffi::SQLITE_TOOBIG || self.message.is_empty())
+    }
+
     /// Whether the file is damaged. The extended codes aren't proof of that, because the application's SQL can cause them on all replicas.
     pub(crate) fn is_damage(&self) -> bool {
         matches!(self.code, Some(ffi::SQLITE_CORRUPT | ffi::SQLITE_NOTADB))

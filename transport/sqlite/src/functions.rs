@@ -1,6 +1,6 @@
 //! Replaces the SQL functions whose results would differ between replicas.
 //!
-//! A function of a connection hides the built-in one everywhere, also in defaults, triggers and views. Only `format` is marked as deterministic,
+//! A function of a connection hides the built-in one everywhere, also in defaults, triggers and views. Only `format` and `substr` are marked as deterministic,
 //! so SQLite refuses the others in indexes and generated columns, where a value of `'now'` would corrupt the index.
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -65,11 +65,17 @@ pub(crate) fn install(connection: &Connection, guard: &Guard) -> Result<(), Erro
         let call = move |guard: &Guard, call: &Context<'_>| built_ins.date(guard, built_in, times, call);
         define(connection, guard, (name, -1), Box::new(call))?;
     }
-    // The built-in function returns `NULL` for a text beyond the limit on length, which a trial lowers. This one fails like all others.
-    for name in ["format", "printf"] {
+    // A trial lowers the limit on length. The built-in `format` would return `NULL` beyond it, and `substr` takes it for its default length.
+    for (name, arguments) in [("format", -1), ("printf", -1), ("substr", 2), ("substring", 2)] {
         let (guard, built_ins) = (guard.clone(), Arc::clone(&built_ins));
-        let format = move |call: &Context<'_>| built_ins.format(call).map_err(|error| report(&guard, error));
-        connection.create_scalar_function(name, -1, FLAGS | FunctionFlags::SQLITE_DETERMINISTIC, format)?;
+        let call =
+            move |call: &Context<'_>| built_ins.unlimited(name, call).map_err(|error| report(&guard, error));
+        connection.create_scalar_function(
+            name,
+            arguments,
+            FLAGS | FunctionFlags::SQLITE_DETERMINISTIC,
+            call,
+        )?;
     }
     Ok(())
 }
@@ -121,22 +127,32 @@ fn random_blob(guard: &Guard, call: &Context<'_>) -> Result<Value, Error> {
 #[derive(Default)]
 struct BuiltIns(Mutex<Option<Connection>>);
 
-/// A text that needn't be UTF-8.
-struct RawText(Vec<u8>);
+/// A blob, or a text that needn't be UTF-8.
+struct Raw {
+    bytes: Vec<u8>,
+    is_text: bool,
+}
 
-impl ToSql for RawText {
+impl ToSql for Raw {
     fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
-        Ok(ToSqlOutput::Borrowed(ValueRef::Text(&self.0)))
+        Ok(ToSqlOutput::Borrowed(if self.is_text {
+            ValueRef::Text(&self.bytes)
+        } else {
+            ValueRef::Blob(&self.bytes)
+        }))
     }
 }
 
 impl BuiltIns {
-    fn format(&self, call: &Context<'_>) -> Result<Option<RawText>, Error> {
+    /// Calls a built-in function under SQLite's own limit on length.
+    fn unlimited(&self, name: &str, call: &Context<'_>) -> Result<Option<Raw>, Error> {
         let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let arguments = (0..call.len()).map(|at| ToSqlOutput::Borrowed(call.get_raw(at)));
-        let sql = format!("SELECT format({})", vec!["?"; call.len()].join(","));
+        let sql = format!("SELECT {name}({})", vec!["?"; call.len()].join(","));
         Ok(opened(&mut slot)?.prepare_cached(&sql)?.query_row(params_from_iter(arguments), |row| {
-            Ok(row.get_ref(0)?.as_bytes_or_null()?.map(|text| RawText(text.to_vec())))
+            let value = row.get_ref(0)?;
+            let is_text = matches!(value, ValueRef::Text(_));
+            Ok(value.as_bytes_or_null()?.map(|bytes| Raw { bytes: bytes.to_vec(), is_text }))
         })?)
     }
 

@@ -10,6 +10,7 @@ use rusqlite::{Connection, Statement, StatementStatus};
 use crate::damage::Witness;
 use crate::error::Error;
 use crate::growth::Growth;
+use crate::syntax::may_copy_table;
 use crate::work::{TICK, Work};
 
 /// The virtual tables whose content is in ordinary tables, and so in snapshots.
@@ -70,7 +71,7 @@ impl Shared {
     }
 
     fn note_length(&mut self, error: &Error) {
-        if error.code() == Some(rusqlite::ffi::SQLITE_TOOBIG) && self.work.value_bytes().is_some() {
+        if error.is_too_long() && self.work.value_bytes().is_some() {
             self.is_too_wide = true;
             self.fail(error);
         }
@@ -159,13 +160,13 @@ impl Guard {
         }
     }
 
-    /// Precedes each statement. A long one ends a narrow attempt, because SQLite would take a literal beyond the limit on length for `NULL`.
+    /// Precedes each statement, and ends a narrow attempt where the limit on length wouldn't. SQLite takes a longer literal for `NULL`.
     pub(crate) fn announce(&self, sql: &str) {
         let mut shared = self.lock();
         shared.work.parse();
-        if shared.work.value_bytes().is_some_and(|most| sql.len() as u64 > most / 2) {
+        if shared.work.value_bytes().is_some_and(|most| sql.len() as u64 > most / 2 || may_copy_table(sql)) {
             shared.is_too_wide = true;
-            shared.fail(&Error::refused("the statement is long"));
+            shared.fail(&Error::refused("the statement may have long values"));
         }
     }
 

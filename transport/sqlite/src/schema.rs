@@ -32,6 +32,8 @@ pub(crate) struct Schema {
     pub(crate) has_external_content: bool,
     /// The quoted names of the tables with the options of full-text indexes.
     pub(crate) full_text_configs: Vec<String>,
+    /// Whether a trigger may [copy a table](syntax::may_copy_table).
+    pub(crate) may_copy_table: bool,
 }
 
 impl Schema {
@@ -61,8 +63,17 @@ impl Schema {
             .map(|it| format!("{}_config", it.name))
             .filter(|name| others.iter().any(|it| it.name == *name));
         let full_text_configs = configs.map(|name| quote(&name)).collect();
-        let this =
-            Self { mismatch, has_sequences, has_virtual_tables, has_external_content, full_text_configs };
+        let mut select = connection.prepare("SELECT sql FROM sqlite_schema WHERE type = 'trigger'")?;
+        let triggers: Vec<String> = select.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?;
+        let may_copy_table = triggers.iter().any(|sql| syntax::may_copy_table(sql));
+        let this = Self {
+            mismatch,
+            has_sequences,
+            has_virtual_tables,
+            has_external_content,
+            full_text_configs,
+            may_copy_table,
+        };
         Ok((this, run.len().saturating_sub(1)))
     }
 

@@ -50,6 +50,18 @@ pub(crate) fn drops_table(sql: &str) -> bool {
     has_pair(sql, ["DROP", "TABLE"])
 }
 
+/// Whether it may have an `INSERT INTO … SELECT * FROM` without a condition. SQLite copies such rows without checking their length.
+pub(crate) fn may_copy_table(sql: &str) -> bool {
+    let copies = |statement: &[&str]| {
+        let has = |word: &str| statement.iter().any(|it| it.eq_ignore_ascii_case(word));
+        let selects_all = |pair: &[&str]| matches!(pair, ["*", from] if from.eq_ignore_ascii_case("FROM"));
+        has("INTO") && !has("WHERE") && statement.windows(2).any(selects_all)
+    };
+    // Most statements need no second pass over their tokens.
+    sql.contains('*')
+        && Vec::from_iter(Tokens(sql)).split(|it| *it == ";" || it.eq_ignore_ascii_case("BEGIN")).any(copies)
+}
+
 /// The definition of a virtual table from `USING` on, in a form that doesn't depend on spaces or case.
 pub(crate) fn module_of(sql: &str) -> String {
     let tokens = Tokens(sql).skip_while(|it| !it.eq_ignore_ascii_case("USING"));

@@ -95,12 +95,16 @@ fn long_values_give_the_same_results_as_without_a_trial() {
         "SELECT length(group_concat(hex(zeroblob(5000)))) FROM (VALUES (1), (2))",
         "SELECT length(json_array(hex(zeroblob(5000)), hex(zeroblob(5000))))",
         &format!("SELECT length(x'{}')", "00".repeat(20_000)),
+        "SELECT json_extract('{}', replace(hex(zeroblob(5000)), '0', char(39)))",
+        "REPLACE INTO t SELECT * FROM (SELECT 2, 2)",
         "SELECT zeroblob(2000000000)",
     ] {
         let (careless, verdicts) = (Script { swallows: true, ..script(&[sql]) }, tried.verdicts.len());
         assert_eq!(tried.call(careless.clone()), plain.call(careless), "{sql:.80}");
         assert_eq!(tried.verdicts.len(), verdicts + 1, "{sql:.80}");
     }
+    let tails = "SELECT substr('abc', -100000), substring(x'0102', 2), substr(123, 4), substr(NULL, 1)";
+    assert_eq!(tried.run(tails), "abc,[2],,NULL");
     let formats = "SELECT format(), format(NULL), format('%s|%.2f|%Q', x'ff', 1, NULL)";
     assert_eq!(tried.run(formats), "NULL,NULL,\\xff|1.00|NULL");
 }

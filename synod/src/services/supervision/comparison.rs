@@ -56,9 +56,6 @@ impl Supervised {
             }
             let due = Instant::now() + pause;
             while Instant::now() < due {
-                if let Some(index) = self.condition.undecided() {
-                    self.ask_for_verdict(index).await;
-                }
                 if is_final || self.condition.is_wrong() || self.condition.is_suspect() || digests.has_new() {
                     return;
                 }

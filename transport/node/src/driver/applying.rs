@@ -74,10 +74,13 @@ where
 
     /// Gives the service its next work, unless it is still busy. Returns whether there is any.
     pub(super) fn prepare_turn(&mut self, now: Instant) -> Result<bool, HostError> {
-        if let Some(cause) =
-            self.stall.as_deref().and_then(Stall::failure).filter(|_| self.reads.in_flight() > 0)
-        {
-            self.reads.fail_all(&ReadError::Stalled(cause.clone()));
+        if let Some(stall) = self.stall.as_deref().filter(|_| self.reads.in_flight() > 0) {
+            // Reads wait for a verdict only while one can be expected.
+            let is_overdue =
+                stall.awaited().is_some() && (self.role.2.is_none() || self.watchdog.verdict.is_some());
+            if is_overdue || stall.failure().is_some() {
+                self.reads.fail_all(&ReadError::Stalled(stall.unapplied.cause.clone()));
+            }
         }
         let Some(turn) = self.service.here() else { return Ok(false) };
         self.snapshots.behind |= self.stall.as_ref().is_some_and(|stall| stall.is_restore_due(now));
@@ -116,7 +119,7 @@ where
     /// When [`prepare_turn`](Self::prepare_turn) or [`act_for_service`](Self::act_for_service) has something to do. A turn that ends wakes the driver itself.
     pub(super) fn service_wakes_at(&self) -> Instant {
         self.watchdog.wake_at().min(match &self.stall {
-            Some(stall) if self.can_search() && self.leads() => stall.act_at,
+            Some(stall) if self.can_search() => stall.act_at,
             Some(stall) if self.service.is_here() && !self.snapshots.behind => stall.retry_at,
             Some(_) => Instant::MAX,
             None => self.stamps.wake_at(self.leads()),

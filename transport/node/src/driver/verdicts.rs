@@ -53,11 +53,11 @@ where
         Ok(true)
     }
 
-    /// A leader repeats its verdict after a pause, because the machine may have refused it.
+    /// A leader repeats its verdict after a pause, because the machine may have refused it. A follower's is always refused, but wakes a sleeping
+    /// group whose leader has gone.
     #[cold]
     pub(super) fn propose_verdict(&mut self, now: Instant, timer: &Timer) -> Result<bool, HostError> {
-        let leads = self.leads();
-        let Some(stall) = self.stall.as_mut().filter(|it| leads && it.act_at <= now) else {
+        let Some(stall) = self.stall.as_mut().filter(|it| it.act_at <= now) else {
             return Ok(false);
         };
         stall.acted(now);

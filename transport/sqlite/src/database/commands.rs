@@ -63,7 +63,8 @@ impl Database {
             return Work::up_to(max_steps.filter(|steps| steps / 2 <= bounds.steps));
         }
         bounds.value_bytes = bounds.value_bytes.max(self.least_value_bytes);
-        let bounds = (attempt == Attempt::Narrow && !self.would_migrate(version)).then_some(bounds);
+        let is_large = attempt == Attempt::Wide || self.would_migrate(version) || self.schema.may_copy_table;
+        let bounds = (!is_large).then_some(bounds);
         let trial = Trial::new(bounds, Arc::clone(&self.source.path), self.options.max_duration);
         Work::up_to(max_steps).in_trial(trial, self.schema.has_virtual_tables)
     }
