@@ -3,6 +3,9 @@
 //! Protocols decide by the terms and indexes of entries, never by their content. So a machine works with a [`Span`], which
 //! stores only positions and takes no heap memory. The host adds the payloads.
 
+#[cfg(feature = "host")]
+mod host;
+
 use core::fmt;
 
 use bytes::Bytes;
@@ -260,24 +263,6 @@ impl Span {
     pub fn positions(&self) -> impl Iterator<Item = Position> + '_ {
         let terms = self.runs.as_slice().iter().flat_map(|run| (0..run.count).map(|_| run.term));
         terms.zip(0u64..).map(|(term, at)| Position { term, index: self.first().plus(at) })
-    }
-
-    /// Whether these entries have the positions of this span's first ones.
-    #[inline]
-    #[cfg(feature = "host")]
-    pub(crate) fn starts_with(&self, entries: &[Entry]) -> bool {
-        let Some(Run { term, count }) = self.runs.single() else { return self.starts_with_runs(entries) };
-        let follows = |(entry, offset): (&Entry, u64)| {
-            entry.position
-                == Position { term, index: LogIndex::new(self.after.index.get().wrapping_add(offset)) }
-        };
-        entries.len() <= count as usize && entries.iter().zip(1..).all(follows)
-    }
-
-    #[cold]
-    #[cfg(feature = "host")]
-    fn starts_with_runs(&self, entries: &[Entry]) -> bool {
-        entries.iter().map(|entry| entry.position).eq(self.positions().take(entries.len()))
     }
 
     /// Encodes the position, the number of runs, and the term and count of each run.

@@ -27,6 +27,8 @@
 //! ```
 
 mod cell;
+#[cfg(feature = "host")]
+mod host;
 #[cfg(feature = "memory")]
 mod mem;
 pub mod snapshot;
@@ -230,30 +232,6 @@ impl<T> Sealed<T> {
     /// The write that must be durable first.
     pub const fn after(&self) -> WriteId {
         self.after
-    }
-
-    /// Makes the value wait for this write, too.
-    #[cfg(feature = "host")]
-    pub(crate) fn delay(&mut self, until: WriteId) {
-        self.after = self.after.max(until);
-    }
-
-    /// The value, for recording it in a trace or finding its receiver. Don't use it for anything else.
-    #[cfg(feature = "host")]
-    pub(crate) const fn peek(&self) -> &T {
-        &self.content
-    }
-
-    /// If `sealed` has exactly one value and the receipt covers it, moves that value to `out`. Returns whether it was moved.
-    #[inline(always)]
-    #[cfg(feature = "host")]
-    pub(crate) fn open_only(sealed: &mut Vec<Self>, receipt: &Receipt, out: &mut Vec<T>) -> bool {
-        let is_covered = matches!(sealed.as_slice(), [only] if only.after <= receipt.through);
-        if is_covered {
-            // Move the value directly. Through an `Option` or a `Result`, the compiler would take it apart and put it together again.
-            out.push(sealed.remove(0).content);
-        }
-        is_covered
     }
 
     /// Returns the value if the receipt covers the write, and the sealed value otherwise.
