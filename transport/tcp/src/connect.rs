@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use synod_transport::ids::NodeId;
@@ -21,6 +22,8 @@ use crate::route::Route;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// While a lookup hangs, the known addresses are tried at this interval, so that an outage of DNS doesn't delay a reconnect.
 const SLOW_LOOKUP: Duration = Duration::from_secs(1);
+/// A peer that is alive but busy gets this many handshake timeouts, because starting over would only add to its load.
+const SLOW_FACTOR: u32 = 8;
 
 /// A connection that the peer has accepted.
 pub(crate) struct Connected {
@@ -37,6 +40,8 @@ pub(crate) struct Connector {
     pub(crate) route: Arc<Route>,
     pub(crate) options: Arc<TcpOptions>,
     pub(crate) guard: Arc<Guard>,
+    /// Whether the last handshake has timed out although the peer had just answered a claim.
+    pub(crate) is_slow: AtomicBool,
 }
 
 impl Connector {
@@ -140,7 +145,13 @@ impl Connector {
         mut stream: Option<Box<dyn Stream>>,
     ) -> Result<Connected, ConnectionError> {
         self.guard.clear(self.peer, address, stream.as_mut()).await?;
-        let connected = timeout(self.options.handshake_timeout, self.handshake(address, stream)).await;
+        let limit = self.options.handshake_timeout.saturating_mul(if self.is_slow.load(Relaxed) {
+            SLOW_FACTOR
+        } else {
+            1
+        });
+        let connected = timeout(limit, self.handshake(address, stream)).await;
+        self.is_slow.store(connected.is_err() && self.guard.is_enabled(), Relaxed);
         connected.unwrap_or(Err(ConnectionError::HandshakeTimeout))
     }
 

@@ -51,8 +51,14 @@ impl Outgoing {
         for (queue, alarm) in queues.iter().zip(Alarm::for_each_class()) {
             let (queue, options) = (Arc::clone(queue), Arc::clone(options));
             let (route, guard) = (Arc::clone(route), Arc::clone(guard));
-            let connector =
-                Connector { peer, class: queue.class, route, options: Arc::clone(&options), guard };
+            let connector = Connector {
+                peer,
+                class: queue.class,
+                route,
+                options: Arc::clone(&options),
+                guard,
+                is_slow: false.into(),
+            };
             let down = (queue.class == Class::Control).then(|| down.clone());
             let dialler = Dialler { queue, connector, options, status: Arc::clone(status), down };
             tasks.spawn_on(status.tasks.track(dialler.run(alarm)), runtime);

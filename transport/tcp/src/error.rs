@@ -17,7 +17,7 @@ pub enum TcpError {
     },
     /// Listening on this address would let others read and forge messages.
     #[error(
-        "{listen} is not loopback, and messages are neither encrypted nor authenticated; set up TLS, or allow plaintext (Plaintext::AcceptTheRisk) to listen there anyway"
+        "{listen} is not loopback, and messages are neither encrypted nor authenticated; set up TLS, or allow plaintext (`allow_plaintext`, or in a program Plaintext::AcceptTheRisk) to listen there anyway"
     )]
     PlaintextListen {
         /// The address.
@@ -25,7 +25,7 @@ pub enum TcpError {
     },
     /// Connecting to this address would let others read and forge messages.
     #[error(
-        "peer {peer:?} at {address} is not on loopback, and messages are neither encrypted nor authenticated; set up TLS, or allow plaintext (Plaintext::AcceptTheRisk) to connect anyway"
+        "peer {peer:?} at {address} is not on loopback, and messages are neither encrypted nor authenticated; set up TLS, or allow plaintext (`allow_plaintext`, or in a program Plaintext::AcceptTheRisk) to connect anyway"
     )]
     PlaintextPeer {
         /// The peer.
@@ -202,7 +202,9 @@ pub enum ConnectionError {
     #[error("cannot resolve the peer's host name: {0}")]
     Resolve(io::ErrorKind),
     /// The peer's name resolves to this address, where plaintext is not allowed.
-    #[error("{0} is not on loopback; require TLS, or set plaintext to Plaintext::AcceptTheRisk")]
+    #[error(
+        "{0} is not on loopback; require TLS, or allow plaintext (`allow_plaintext`, or in a program Plaintext::AcceptTheRisk)"
+    )]
     NotLoopback(SocketAddr),
     /// One side refused the other's credentials, or doesn't speak TLS. The text is for people, and may change.
     #[error("TLS: {0}")]

@@ -158,6 +158,12 @@ impl Tls {
         self.reloader.failure().map(Cause::label)
     }
 
+    /// What is wrong with the files or with the credentials in use, and whether a process that loaded the files now would fail with them.
+    #[doc(hidden)]
+    pub fn flaw(&self) -> Option<(String, bool)> {
+        self.reloader.flaw(UnixTime::now())
+    }
+
     /// From now on, a reload requires the role [`Role::Peer`] and the usage `serverAuth`. The first [`accept`](Self::accept)
     /// has the same effect, so call this only to protect a server that may see a renewal before its first connection.
     pub fn mark_as_server(&self) {

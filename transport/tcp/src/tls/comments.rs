@@ -49,7 +49,25 @@ pub(super) fn classify<'a>(lines: impl Iterator<Item = &'a str>) -> Result<Vec<(
         all.push((kind, line));
         previous = line;
     }
+    let mut lines = all.iter_mut().filter(|(kind, _)| *kind != Kind::Ignored);
+    if let (Some((kind @ Kind::Comment, line)), None) = (lines.next(), lines.next()) {
+        *kind = alone(line);
+    }
     block.map_or(Ok(all), |(number, _)| Err(number))
+}
+
+/// What a line with a marker is if its file has nothing else. Release d5204a4 takes it for the secret. People begin passphrases with `%`, and
+/// with any punctuation that no space follows.
+fn alone(line: &str) -> Kind {
+    let text = line.trim_start_matches(|it: char| it.is_ascii_punctuation());
+    let words = text.replace(['-', '_'], " ");
+    match unmarked(words.trim_start()) {
+        kind @ (Kind::Secret | Kind::Sentence) if line.starts_with('%') => kind,
+        Kind::Secret if text != line && text.starts_with(char::is_alphabetic) && is_mostly_words(text) => {
+            Kind::Secret
+        }
+        _ => Kind::Comment,
+    }
 }
 
 fn has_marker(line: &str) -> bool {

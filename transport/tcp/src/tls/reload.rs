@@ -66,6 +66,16 @@ impl Reloader {
         *self.failure.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// See [`Tls::flaw`](super::Tls::flaw). Credentials in use may have other flaws than an expiry and still work, for example with a CA that only
+    /// the peers know.
+    pub(super) fn flaw(&self, now: UnixTime) -> Option<(String, bool)> {
+        let refusal = self.warning.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        refusal.map(|why| (why, true)).or_else(|| {
+            let flaw = Flaw::worst(self.current().flaws(self.is_server.load(Ordering::Relaxed), now))?;
+            Some((flaw.error.to_string(), matches!(flaw.cause, Cause::Expired)))
+        })
+    }
+
     /// The same secret with one more host, or `None` for PEM files.
     pub(super) fn with_host(&self, host: &str) -> Result<Option<Self>, TlsError> {
         let Contents::Secret { file, mut hosts } = self.current().contents.clone() else { return Ok(None) };

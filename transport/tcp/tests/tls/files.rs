@@ -274,3 +274,18 @@ fn no_file_makes_a_parser_panic() {
     }
     assert!(loaded > 100, "{loaded}");
 }
+
+#[test]
+fn a_passphrase_that_is_alone_may_begin_like_a_comment() {
+    let pki = Pki::new();
+    for marker in ["%", "% ", ";", "--", "::"] {
+        let phrase = format!("{marker}correct horse battery staple and so on");
+        let marked = authorities(&pki, &format!("# passphrase\n{phrase}")).unwrap();
+        assert_eq!(authorities(&pki, &phrase).unwrap(), marked, "{phrase}");
+    }
+    assert_invalid(
+        authorities(&pki, "% cluster secret for production, do not share"),
+        "secret",
+        "no secret outside",
+    );
+}
