@@ -11,7 +11,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use synod_transport::time::Instant;
 
-use crate::error::{CallError, DISK_FULL, WatchError};
+use crate::compat::read_refusal;
+use crate::error::{CallError, WatchError};
 
 /// How a [`Client`](crate::Client) reaches a cluster: through a node in the same process, over a network, or in a simulation.
 #[async_trait]
@@ -119,11 +120,7 @@ pub(crate) async fn retry(
         {
             Answer::Done(reply) => return Ok((reply, in_doubt)),
             Answer::Refused(why) if !in_doubt || !matches!(ask, Ask::Call(_)) => {
-                return Err(if why.starts_with(DISK_FULL) {
-                    CallError::DiskFull(why)
-                } else {
-                    CallError::Refused(why)
-                });
+                return Err(read_refusal(why));
             }
             Answer::NotDone(why) | Answer::Refused(why) => why,
             Answer::InDoubt(why) => {

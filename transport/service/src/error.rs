@@ -26,10 +26,6 @@ pub enum CallError {
     DiskFull(String),
 }
 
-/// The prefix of a refusal's text that makes it a [`CallError::DiskFull`]. It travels as an ordinary refusal, so clients of earlier releases
-/// can read it.
-pub const DISK_FULL: &str = "the disk is full";
-
 impl CallError {
     /// Whether the command may have taken effect.
     pub fn may_have_happened(&self) -> bool {

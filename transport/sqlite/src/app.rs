@@ -210,6 +210,9 @@ impl<A: SqlApp> App for Sqlite<A> {
     /// Always true, because any statement may read the time, for example through the default of a column.
     const USES_TIME: bool = true;
 
+    const FILES: &'static [&'static str] =
+        &["state.sqlite", "state.sqlite-wal", "state.sqlite-shm", "state.sqlite-journal"];
+
     fn execute(&mut self, command: A::Command, cx: &mut Context<A>) -> Result<A::Reply, ApplyError> {
         let (app, database) = self.parts()?;
         let (version, mut command, mut reply) = (A::schema_version(&command), Some(command), None);
