@@ -6,13 +6,13 @@ pub(crate) mod entry;
 #[cfg(feature = "membership")]
 mod gossip;
 mod hairpin;
-#[cfg(feature = "http")]
-pub(crate) mod health;
 mod inheritance;
 mod joining;
 pub(crate) mod progress;
 pub(crate) mod readiness;
 pub(crate) mod repair;
+#[cfg(feature = "http")]
+pub(crate) mod report;
 mod responder;
 mod rivals;
 pub(crate) mod running;

@@ -2,6 +2,7 @@
 
 pub(crate) mod chown;
 pub(crate) mod copies;
+pub(crate) mod custom;
 pub(crate) mod databases;
 pub(crate) mod directory;
 pub(crate) mod groups;
@@ -86,6 +87,11 @@ impl Storage {
     /// The location, if a repair can handle its files. `None` with a custom store, whose files are unknown.
     pub(crate) fn repairable(&self) -> Result<Option<Location>, StoreError> {
         (self.log.is_none() && self.snapshots.is_none()).then(|| self.absolute()).transpose()
+    }
+
+    /// The same location with the default stores.
+    pub(crate) fn without_stores(&self) -> Self {
+        self.location.clone().into_storage()
     }
 
     fn absolute(&self) -> Result<Location, StoreError> {
@@ -256,7 +262,7 @@ pub struct StoreContext {
 
 impl StoreContext {
     /// A path in the data directory, which exists and is locked. `identity`, `log` and `snapshot` belong to the default stores, and `replica-state` to the
-    /// application.
+    /// application. The store of another group gets a directory of its own instead, which is removed with its replica.
     ///
     /// # Errors
     /// If the node has a [`MemoryStorage`].

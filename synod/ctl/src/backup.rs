@@ -59,7 +59,8 @@ pub(crate) async fn restore(file: &Path, directory: &Path, clock: Clock) -> Resu
         let progress = Progress::new("verifying and restoring")?;
         Ok(backup::restore_with(file, target, &options, |done, total| progress.set(done, total))?)
     })
-    .await?;
+    .await
+    .inspect_err(|_| backup::reserve_directory(directory))?;
     let (id, cluster) = (restored.place.id, restored.place.cluster.0);
     output::line(&format!(
         "restored through entry {} into {}, as node {id} of the new cluster {cluster:x}",
@@ -70,7 +71,7 @@ pub(crate) async fn restore(file: &Path, directory: &Path, clock: Clock) -> Resu
         "Start this node, then the others with empty data directories. Never start a node of the old cluster again.",
     )?;
     output::line(
-        "If your programs use locks, run `synodctl resume-locks` then. No lock is granted before that.",
+        "If your programs use locks, run `synodctl resume-locks` then. No lock is granted before that, unless `max_lock_ttl` is set.",
     )
 }
 

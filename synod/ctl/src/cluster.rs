@@ -1,11 +1,9 @@
 //! The members, the leader, the locks, snapshots and the format version.
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use indicatif::HumanBytes;
 use serde_json::json;
 use synod::lease::table::Mode;
-use synod::membership::configuration::ChangeError;
-use synod::transport::ids::NodeId;
 use synod::{Admin, LockInfo, SnapshotReport};
 
 use crate::connect::Options;
@@ -28,8 +26,8 @@ pub(crate) enum Members {
     ///
     /// A running node is drained first. If that outlasts the timeout, repeat the command, or use `undrain`.
     Remove {
-        /// Its id.
-        id: u64,
+        /// Its id or its `host:port`.
+        node: String,
         #[command(flatten)]
         force: Force,
     },
@@ -37,10 +35,10 @@ pub(crate) enum Members {
     ///
     /// A running node is drained first. If that outlasts the timeout, repeat the command, or use `undrain`.
     Replace {
-        /// The id of the member to remove.
-        old: u64,
-        /// The id of its successor, which must have joined.
-        new: u64,
+        /// The id or the `host:port` of the member to remove.
+        old: String,
+        /// The id or the `host:port` of its successor, which must have joined.
+        new: String,
         #[command(flatten)]
         force: Force,
     },
@@ -64,7 +62,6 @@ pub(crate) async fn members(options: &Options, command: Option<Members>) -> Resu
     let members = Member::all(&Progress::during("asking the leader", admin.overview()).await?);
     // Reject ids that aren't members here. The cluster would wait for such a node to join, or report that nothing is left to do.
     let require = |id| require_member(&members, id);
-    let advise = |error| with_own_advice(error, &members);
     match command.unwrap_or(Members::List(Format::default())) {
         Members::List(Format { json: true }) => output::json(&members),
         Members::List(_) => output::table(
@@ -76,14 +73,16 @@ pub(crate) async fn members(options: &Options, command: Option<Members>) -> Resu
             Progress::during("promoting", admin.promote(id)).await?;
             output::line(&format!("node {id} is a voter"))
         }
-        Members::Remove { id, force } => {
+        Members::Remove { node, force } => {
+            let id = options.id_of(&node).await?;
             require(id)?;
-            Progress::during("removing", force.apply(admin).remove(id)).await.map_err(advise)?;
+            Progress::during("removing", force.apply(admin).remove(id)).await?;
             output::line(&format!("node {id} is removed"))
         }
         Members::Replace { old, new, force } => {
+            let (old, new) = (options.id_of(&old).await?, options.id_of(&new).await?);
             require(new)?;
-            Progress::during("replacing", force.apply(admin).replace(old, new)).await.map_err(advise)?;
+            Progress::during("replacing", force.apply(admin).replace(old, new)).await?;
             output::line(&format!("node {new} has replaced node {old}"))
         }
     }
@@ -195,21 +194,6 @@ pub(crate) async fn locks(options: &Options, format: Format) -> Result<()> {
     output::table(
         [["NAME", "OWNER", "TOKEN", "MODE"].map(String::from)].into_iter().chain(held.into_iter().map(row)),
     )
-}
-
-/// Rewords the leader's advice to demote an unresponsive voter, since no command does that. The refusal arrives as text, so this matches on it.
-fn with_own_advice(error: anyhow::Error, members: &[Member]) -> anyhow::Error {
-    let text = error.to_string();
-    let is_silent =
-        |it: &&Member| text.contains(&ChangeError::DeadVoterStays(NodeId::new(it.id)).to_string());
-    match members.iter().find(is_silent) {
-        Some(Member { id, .. }) => {
-            anyhow!(
-                "node {id} does not answer; start that voter, or remove it first with `members remove {id}`"
-            )
-        }
-        None => error,
-    }
 }
 
 fn ids_of(members: &[Member], nodes: &[String]) -> Result<Vec<u64>> {

@@ -48,6 +48,12 @@ struct Node {
     error: Option<String>,
 }
 
+impl Node {
+    fn state(&self) -> &'static str {
+        if self.details.as_ref().is_some_and(|it| it.is_unhealthy) { "unhealthy" } else { "up" }
+    }
+}
+
 impl Member {
     pub(crate) const HEADER: [&str; 5] = ["ID", "NODE", "ROLE", "LEADER", "LAG"];
 
@@ -144,8 +150,8 @@ fn describe_version(version: &MemberVersion) -> String {
 }
 
 fn print_troubles(node: &NodeDetails) -> Result<()> {
-    if let Some(stall) = &node.stall {
-        output::line(&format!("on node {}, {stall}", node.id))?;
+    for problem in node.stall.iter().chain(&node.problems) {
+        output::line(&format!("on node {}, {problem}", node.id))?;
     }
     let Some(why) = &node.snapshot_failure else { return Ok(()) };
     let more = match node.failing_snapshots.saturating_sub(1) {
@@ -176,7 +182,7 @@ fn print_members(overview: &Overview, status: &Status) -> Result<()> {
                 "another cluster answers".to_owned()
             }
             Some(own) if own.id != member.id => format!("node {} answers", own.id),
-            Some(_) => "up".to_owned(),
+            Some(_) => node.state().to_owned(),
             None => "unreachable".to_owned(),
         };
         let version = status.versions.iter().find(|it| it.id == member.id);
@@ -193,7 +199,7 @@ fn print_members(overview: &Overview, status: &Status) -> Result<()> {
 fn print_seeds(nodes: &[Node]) -> Result<()> {
     let header =
         ["NODE", "ID", "CLUSTER", "TERM", "LEADER", "COMMITTED", "APPLIED", "STATE"].map(String::from);
-    let row = |Node { node, status, error, .. }: &Node| {
+    let row = |whole @ Node { node, status, error, .. }: &Node| {
         let field = |read: fn(&NodeStatus) -> String| status.as_ref().map_or_else(|| "-".to_owned(), read);
         [
             node.clone(),
@@ -203,7 +209,7 @@ fn print_seeds(nodes: &[Node]) -> Result<()> {
             field(|it| it.leader.map_or_else(|| "none".to_owned(), |id| id.to_string())),
             field(|it| it.committed.to_string()),
             field(|it| it.applied.to_string()),
-            error.clone().unwrap_or_else(|| "up".to_owned()),
+            error.clone().unwrap_or_else(|| whole.state().to_owned()),
         ]
     };
     output::table([header].into_iter().chain(nodes.iter().map(row)))

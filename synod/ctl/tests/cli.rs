@@ -218,14 +218,16 @@ async fn members_are_promoted_replaced_and_removed() {
     assert_eq!(shell.ok(&format!("members promote {}", nodes[1].address())).await, "node 2 is a voter\n");
     assert_eq!(roles().await, ["1 voter", "2 voter", "3 learner"]);
     shell.fails("transfer 3", "node 3 is a learner, which can't lead").await;
-    shell.ok("members replace 2 3").await;
+    shell.ok(&format!("members replace {} 3", nodes[1].address())).await;
     assert_eq!(roles().await, ["1 voter", "3 voter"]);
     shell.ok("members remove 3").await;
     assert_eq!(shell.json("members list").await.as_array().unwrap().len(), 1);
     for line in ["members promote 9", "members remove 9", "members replace 1 9", "transfer 9"] {
         shell.fails(line, "node 9 is not a member").await;
     }
-    for command in ["members promote", "transfer", "drain", "undrain"] {
+    for command in
+        ["members promote", "members remove", "members replace 1", "can-stop", "transfer", "drain", "undrain"]
+    {
         shell
             .fails(&format!("{command} {}", nodes[2].address()), "is not a member; see `members list`")
             .await;

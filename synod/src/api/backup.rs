@@ -11,5 +11,5 @@
 pub use crate::services::backup::error::BackupError;
 pub use crate::services::backup::file::BackupInfo;
 pub use crate::services::backup::inspect::{DirectoryInfo, Inspection, inspect};
-pub use crate::services::backup::restore::{restore, restore_with};
+pub use crate::services::backup::restore::{reserve_directory, restore, restore_with};
 pub use crate::services::backup::states::{create, read_state};

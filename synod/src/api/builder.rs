@@ -20,7 +20,7 @@ use crate::cluster::bootstrap;
 use crate::cluster::entry::{Entry, Start};
 use crate::cluster::spec::NodeSpec;
 use crate::net::memory::environment_of;
-use crate::replica::launch::Engine;
+use crate::replica::assembly::Engine;
 use crate::services::backup::error::BackupError;
 use crate::services::groups::hosting::kind::Kind;
 use crate::storage::directory::Recovered;
@@ -91,7 +91,7 @@ impl<A: App> NodeBuilder<A> {
 
     /// Replaces the write-ahead log. `open` runs on a blocking thread, once the data directory is locked. Use the same store at every start.
     ///
-    /// Only the default group uses this store. Other [groups](crate::groups) use the built-in shared log, and a node with both warns of that at its start.
+    /// Only the default group uses this store. For other [groups](crate::groups), see [`group_log_store`](Self::group_log_store).
     ///
     /// ```no_run
     /// # fn example(builder: synod::NodeBuilder<synod::LockTable>) -> synod::NodeBuilder<synod::LockTable> {
@@ -117,6 +117,26 @@ impl<A: App> NodeBuilder<A> {
         self
     }
 
+    /// Like [`log_store`](Self::log_store), for each new replica of the other groups. Existing replicas stay in the built-in shared log.
+    ///
+    /// The store must keep its files at [`StoreContext::path`]. Each replica then syncs by itself, and `max_log_bytes` doesn't count its log.
+    pub fn group_log_store<S: LogStore + Send + 'static>(
+        mut self,
+        open: impl Fn(&mut StoreContext) -> Result<S, Box<dyn Error + Send + Sync>> + Send + Sync + 'static,
+    ) -> Self {
+        self.spec.extras.group_stores.log = Some(Arc::new(move |context| Ok(Box::new(open(context)?))));
+        self
+    }
+
+    /// Like [`snapshot_store`](Self::snapshot_store), for each replica of the other groups that has no snapshot in the built-in store.
+    pub fn group_snapshot_store<S: SnapshotStore + Send + 'static>(
+        mut self,
+        open: impl Fn(&mut StoreContext) -> Result<S, Box<dyn Error + Send + Sync>> + Send + Sync + 'static,
+    ) -> Self {
+        self.spec.extras.group_stores.snapshots = Some(Arc::new(move |context| Ok(Box::new(open(context)?))));
+        self
+    }
+
     /// Replaces TCP, for consensus, clients, joining and gossip alike. Clients elsewhere use [`Remote::connect_on`](crate::Remote::connect_on).
     pub fn network(mut self, network: impl Network) -> Self {
         self.spec.environment = environment_of(&network);
@@ -125,7 +145,7 @@ impl<A: App> NodeBuilder<A> {
     }
 
     /// Runs any protocol instead of [`NodeOptions::protocol`]. The cluster remembers the name, and refuses nodes with another one.
-    /// Only the default group runs this protocol; other groups run the one in their [`GroupSpec`](crate::groups::GroupSpec).
+    /// New groups run it too if you set [`use_node_protocol`](crate::groups::GroupOptions::use_node_protocol).
     pub fn replicated_log<L: ReplicatedLog<History> + Send + 'static>(mut self, name: &str) -> Self {
         self.spec.engine = Some(Engine::new::<L>(name));
         self

@@ -17,7 +17,7 @@ use synod_service::{App, Replica};
 use synod_tcp::Plaintext;
 
 use self::keys::Variable;
-use self::value::Value;
+use self::value::{Invalid, Value};
 use super::builder::NodeBuilder;
 use super::node::Node;
 use super::remote::Remote;
@@ -90,6 +90,7 @@ impl Config {
             options.consensus.election_timeout = self.election_timeout;
             options.consensus.heartbeat_interval = self.heartbeat_interval;
             options.votes = self.votes;
+            (options.join_only, options.max_lock_ttl) = (self.join_only, self.max_lock_ttl);
             options.limits = self.limits;
             self.leader.apply(options);
             (options.disk, options.groups) = (self.disk, self.groups.clone());
@@ -151,13 +152,16 @@ impl Config {
             let name = name.to_string_lossy();
             let result = match Variable::named(&name) {
                 Variable::Foreign => Ok(()),
-                Variable::Misspelt(problem) => Err(problem),
+                Variable::Misspelt(problem) => Err(Invalid::UnknownKey(problem)),
                 Variable::Known(key) => match value.to_str() {
                     Some(text) => self.set(key, Value::Text(text.trim().to_owned())),
-                    None => Err("the value is not UTF-8".to_owned()),
+                    None => Err(Invalid::Encoding),
                 },
             };
-            result.map_err(|problem| ConfigError::Variable { name: name.into_owned(), problem })?;
+            result.map_err(|problem| ConfigError::Variable {
+                name: name.into_owned(),
+                problem: problem.to_string(),
+            })?;
         }
         self.check().map(|()| self)
     }

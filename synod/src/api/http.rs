@@ -53,8 +53,9 @@ use crate::base::error::StartError;
 use crate::base::metrics::HAS_LEADER;
 use crate::cluster::app::AnyApp;
 use crate::cluster::entry::Entry;
-use crate::cluster::health::Health;
 use crate::cluster::progress::Progress;
+use crate::cluster::readiness::Unready;
+use crate::cluster::report::Reporter;
 use crate::cluster::running::RunningNode;
 use crate::cluster::spec::NodeSpec;
 use crate::replica::erased::AppType;
@@ -144,9 +145,7 @@ impl Monitoring {
             let (_progress, app_type) = (spec.progress.clone(), app.app_type);
             let started = self.serve_during(spec.start(app, entry)).await;
             let outcome = started.as_ref().map(|node| Started::new(node, app_type));
-            self.subject
-                .outcome
-                .get_or_init(|| outcome.map_err(|why| format!("the node has failed to start: {why}")));
+            self.subject.outcome.get_or_init(|| outcome.map_err(|why| Unready::NotStarted(why.to_string())));
             started
         })
     }
@@ -197,7 +196,7 @@ struct Operations;
 struct Subject {
     /// The current step of the node's start. `None` if the routes were created after the start.
     step: Option<watch::Receiver<String>>,
-    outcome: OnceLock<Result<Started, String>>,
+    outcome: OnceLock<Result<Started, Unready>>,
 }
 
 enum Phase<'a> {
@@ -213,7 +212,7 @@ impl Subject {
         let step = self.step.as_ref().filter(|step| step.has_changed().is_ok());
         match (self.outcome.get(), step) {
             (Some(Ok(node)), _) => Phase::Started(node),
-            (Some(Err(why)), _) => Phase::Failed(why.clone()),
+            (Some(Err(why)), _) => Phase::Failed(why.to_string()),
             (None, Some(step)) => Phase::Starting(format!("the node is starting: {}", *step.borrow())),
             (None, None) => Phase::Failed("the start of the node was abandoned".to_owned()),
         }
@@ -221,23 +220,23 @@ impl Subject {
 }
 
 struct Started {
-    health: Health,
-    read: Cached<Result<(), String>>,
-    page: Cached<Result<Bytes, String>>,
+    reporter: Reporter,
+    read: Cached<Result<(), Unready>>,
+    page: Cached<Result<Bytes, Unready>>,
 }
 
 impl Started {
     fn new(node: &RunningNode, app: AppType) -> Self {
-        Self { health: Health::new(node, app), read: Cached::default(), page: Cached::default() }
+        Self { reporter: Reporter::new(node, app), read: Cached::default(), page: Cached::default() }
     }
 
-    async fn readiness(&self) -> Result<(), String> {
-        self.health.readiness.is_serving()?;
-        self.read.get(self.health.readiness.read()).await
+    async fn readiness(&self) -> Result<(), Unready> {
+        self.reporter.readiness.is_serving()?;
+        self.read.get(self.reporter.readiness.read()).await
     }
 
-    async fn render(&self) -> Result<Bytes, String> {
-        let (report, readiness) = tokio::join!(self.health.report(), self.readiness());
+    async fn render(&self) -> Result<Bytes, Unready> {
+        let (report, readiness) = tokio::join!(self.reporter.report(), self.readiness());
         Ok(page::Page { report: &report?, readiness: &readiness }.to_string().into())
     }
 }
@@ -246,7 +245,7 @@ async fn status(State(subject): State<Arc<Subject>>) -> Response {
     let page = match subject.phase() {
         Phase::Starting(why) => Ok(page::StartingPage(&why).to_string().into()),
         Phase::Started(node) => node.page.get(node.render()).await,
-        Phase::Failed(why) => Err(why),
+        Phase::Failed(why) => return check(Err(why)),
     };
     match page {
         Ok(page) => respond(StatusCode::OK, Html(page)),
@@ -257,15 +256,15 @@ async fn status(State(subject): State<Arc<Subject>>) -> Response {
 async fn live(State(subject): State<Arc<Subject>>) -> Response {
     check(match subject.phase() {
         Phase::Starting(_) => Ok(()),
-        Phase::Started(node) => node.health.readiness.running().map(drop),
-        Phase::Failed(why) => Err(why),
+        Phase::Started(node) => node.reporter.readiness.running().map(drop),
+        Phase::Failed(why) => return check(Err(why)),
     })
 }
 
 async fn ready(State(subject): State<Arc<Subject>>) -> Response {
     check(match subject.phase() {
         Phase::Started(node) => node.readiness().await,
-        Phase::Starting(why) | Phase::Failed(why) => Err(why),
+        Phase::Starting(why) | Phase::Failed(why) => return check(Err(why)),
     })
 }
 
@@ -288,7 +287,7 @@ fn with_start_gauges(mut text: String, has_started: bool) -> String {
     text + &gauge(STARTING, STARTING_HELP, u8::from(!has_started))
 }
 
-fn check(result: Result<(), String>) -> Response {
+fn check(result: Result<(), impl std::fmt::Display>) -> Response {
     match result {
         Ok(()) => respond(StatusCode::OK, "ok\n"),
         Err(why) => respond(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),

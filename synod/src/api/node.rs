@@ -106,13 +106,14 @@ impl<V: Service + Send + 'static> Node<V> {
     /// # Errors
     /// The reason why it isn't ready, for an operator.
     pub async fn check_ready(&self) -> Result<(), String> {
-        Readiness::new(&self.running).check().await
+        Readiness::new(&self.running).check().await.map_err(|why| why.to_string())
     }
 
     /// Waits until this node knows members that fulfil a condition, or has stopped.
     pub async fn wait_for_members(&self, is_met: impl Fn(&Configuration) -> bool) {
         // An error means that the node has stopped.
-        let _ = self.running.group.changes.view.clone().wait_for(|view| is_met(&view.members.1)).await;
+        let _ =
+            self.running.group.changes.replica.view.clone().wait_for(|view| is_met(&view.members.1)).await;
     }
 
     /// On a leader: up to which index the log of each member is known to match. Empty on other nodes.

@@ -25,7 +25,7 @@ pub enum StartError {
     New,
     /// The directory doesn't contain a node, although it should.
     #[error(
-        "{0} contains no node; a new node needs `bootstrap`, or a cluster to join. If this node has lost its disk, let it join as a new one and replace the old member"
+        "{0} contains no node; if it should, check the path and mount its volume. A new node needs `bootstrap`, or a cluster to join. If this node has lost its disk, let it join as a new one and replace the old member"
     )]
     Missing(PathBuf),
     /// The given text isn't an address, or its host name can't be resolved.
@@ -55,14 +55,16 @@ pub enum StartError {
         "the log is missing from the directory `log`, so this node has lost data or was started with another log store; replace the member with a new one, or recover the cluster"
     )]
     LogLost,
-    /// A restore into this data directory was interrupted. Nothing was changed.
-    #[error("a restore into the data directory was interrupted; repeat it, or empty the directory")]
+    /// A restore into this data directory has failed or was interrupted, or a recovery has found it empty. Nothing was changed.
+    #[error(
+        "a restore or recovery in the data directory has failed or was interrupted; repeat it, or empty the directory"
+    )]
     RestoreUnfinished,
     /// The log contains something that this version can't continue from.
     #[error("cannot continue from the log: {0}")]
     Restore(#[from] RestoreError),
     /// The cluster has another protocol than this node.
-    #[error("this cluster uses {0}; set `NodeOptions::protocol`")]
+    #[error("this cluster uses {0}; set `protocol` (in a program: `NodeOptions::protocol`)")]
     Protocol(&'static str),
     /// The node can't listen at its address, or the address needs TLS.
     #[error(transparent)]
@@ -70,7 +72,7 @@ pub enum StartError {
     /// The system's clock is wrong. A recovered cluster continues at an index that follows from the time, so that it never uses an
     /// index again. If an earlier clock was wrong instead, see [`RecoveryOptions`](crate::RecoveryOptions).
     #[error(
-        "the clock is wrong: the log would continue at index {next}, but it already ends at {last}; correct this host's clock, or if an earlier one was ahead, recover with a `RecoveryOptions::clock_offset` of at least its error"
+        "the clock is wrong: the log would continue at index {next}, but it already ends at {last}; correct this host's clock, or if an earlier one was ahead, recover with a `--clock-offset` (in a program: `RecoveryOptions::clock_offset`) of at least its error"
     )]
     Clock {
         /// The index that follows from the time.
@@ -109,10 +111,10 @@ pub enum StartError {
         "this data directory is a copy: the same node was found running at {0}; to move a node, stop it first and then copy its directory"
     )]
     Copy(SocketAddr),
-    /// This node would be the only member of its cluster, but the peer with this `host:port` runs another cluster or is about to. For example,
+    /// The peer with this `host:port` runs another cluster or is about to, and this node is a sole member or has stopped for that cluster before. For example,
     /// a backup was restored on several hosts, or the old cluster still runs. Its data is unchanged.
     #[error(
-        "this node would be a cluster on its own, but its peer {0} belongs to another cluster; to join that one, empty this node's data directory; to keep this node's data instead, stop the nodes of that cluster and empty theirs"
+        "this node would serve a second cluster, because its peer {0} belongs to another cluster; to join that one, empty this node's data directory; to keep this node's data instead, stop the nodes of that cluster and empty theirs"
     )]
     OtherCluster(String),
     /// The application's database can't be opened, belongs to another cluster or replica, or is ahead of the log. The text names the cause and
@@ -203,6 +205,9 @@ pub enum OperationError {
     /// [Groups](crate::groups) would lose their quorum or their last good copy. The text names them.
     #[error("{0}; start or repair the other nodes, delete these groups, or force the removal")]
     Needed(String),
+    /// The new quorum would depend on a node that can't store entries. The text says why.
+    #[error("the new quorum would need node {0}, where {1}")]
+    Unhealthy(NodeId, String),
 }
 
 impl OperationError {
@@ -226,7 +231,9 @@ impl OperationError {
                     | Stale { .. }
                     | StillJoint
             ),
-            Self::Removed(_) | Self::Itself(_) | Self::Stopped | Self::Needed(_) => false,
+            Self::Removed(_) | Self::Itself(_) | Self::Stopped | Self::Needed(_) | Self::Unhealthy(..) => {
+                false
+            }
         }
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod catalog;
 pub(crate) mod catalog_change;
+pub(crate) mod health;
 pub(crate) mod program;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::message::backup::BackupRequest;
 use super::message::catalog::CatalogRequest;
 use super::message::catalog_change::Key;
+use super::message::health::{Cause, NodeHealth};
 use super::message::program::{Candidacy, Program};
 
 /// What a node says first, in CBOR. Later versions may add fields.
@@ -111,6 +113,12 @@ pub(crate) enum Request {
     Replica(ReplicaRequest),
     /// Set the time in a group's log back to the leader's clock, if it is ahead. Returns whether it was.
     ResetTime,
+    /// Like `Describe`, after a durable write, a look at the TLS files, and once the default group's log has the entry `committed`.
+    Checkup { committed: u64 },
+    /// Compare the caller's cluster with this node's, and return this node's claim.
+    Contest(Box<Claim>),
+    /// Stop, because this cluster has lost to the one with these nodes.
+    Yield(Vec<String>),
     /// A request for the group with this id. It isn't serialized, because the frame carries the id, so it must stay the last variant.
     #[serde(skip)]
     InGroup(u64, Box<Request>),
@@ -119,8 +127,6 @@ pub(crate) enum Request {
 /// What the replicas of a group ask each other outside the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum ReplicaRequest {
-    /// Confirm that this replica isn't stalled.
-    Applies,
     /// Return the checksum of the state after this entry, in CBOR.
     Checksum { index: u64 },
     /// Return the newest checksum that is ready.
@@ -218,6 +224,26 @@ pub(crate) struct Description {
     /// Whether it reads the commands of earlier clients like d5204a4, because its cluster was upgraded from that release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) reads_like_d5204a4: bool,
+    /// Read it through [`Self::health`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) health: Option<NodeHealth>,
+    /// See [`Claim`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) serving_since: Option<u64>,
+}
+
+impl Description {
+    /// Earlier releases send only `is_full` and `is_stalled`, which count for all of their replicas.
+    pub(crate) fn health(&self) -> NodeHealth {
+        let causes = self
+            .is_full
+            .then_some(Cause::DiskFull)
+            .into_iter()
+            .chain(self.is_stalled.then_some(Cause::Stalled));
+        self.health
+            .clone()
+            .unwrap_or_else(|| NodeHealth { causes: causes.collect(), ..NodeHealth::default() })
+    }
 }
 
 /// A node that is about to start as the only member of its cluster. If several see each other, the lowest in this order starts.
@@ -252,6 +278,18 @@ impl Beacon {
     pub(crate) fn covers(&self, peers: &[String]) -> bool {
         peers.len() == 1 || peers.iter().all(|peer| *peer == self.member || self.others.contains(peer))
     }
+}
+
+/// What a cluster says about itself to another one with the same origin.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Claim {
+    pub(crate) cluster: u128,
+    /// In microseconds since 1970. `None` if the sender hasn't had a leader lately.
+    pub(crate) serving_since: Option<u64>,
+    /// The `host:port` of each member, the sender's first.
+    pub(crate) members: Vec<String>,
+    /// The sender's list of peers, if that names one of those members.
+    pub(crate) listed: Vec<String>,
 }
 
 /// How far a node has come in bootstrapping; see `synod/spec/Bootstrap.tla`.

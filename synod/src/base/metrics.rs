@@ -9,6 +9,9 @@ pub(crate) const TERM: &str = "synod_term";
 pub(crate) const COMMIT_INDEX: &str = "synod_commit_index";
 pub(crate) const APPLIED_INDEX: &str = "synod_applied_index";
 pub(crate) const STALLED: &str = "synod_stalled";
+pub(crate) const PROBLEM: &str = "synod_problem";
+pub(crate) const GROUP_LEADER_CHANGES: &str = "synod_group_leader_changes_total";
+pub(crate) const GROUP_LAG: &str = "synod_group_follower_lag_entries";
 pub(crate) const DIVERGED: &str = "synod_diverged";
 pub(crate) const REBUILDS: &str = "synod_replica_rebuilds_total";
 pub(crate) const TIMERS_REFUSED: &str = "synod_timers_refused_total";
@@ -52,6 +55,8 @@ const GAUGES: &[(&str, &str)] = &[
     (COMMIT_INDEX, "The last log index that this node knows to be committed."),
     (APPLIED_INDEX, "The last log index that this node has applied."),
     (STALLED, "1 if a replica on this node can't apply its next command."),
+    (PROBLEM, "1 while this node has the problem in the label `cause`."),
+    (GROUP_LAG, "The most log entries that a follower lacks, in the other groups that this node leads."),
     (DIVERGED, "1 if the default group's state on this node differs from that of a leader."),
     (FOLLOWER_LAG, "On the leader: log entries that a peer lacks."),
     (SNAPSHOTS_FAILING, "Replicas on this node whose latest attempt to take a snapshot has failed."),
@@ -72,6 +77,7 @@ const GAUGES: &[(&str, &str)] = &[
 ];
 
 const COUNTERS: &[(&str, &str)] = &[
+    (GROUP_LEADER_CHANGES, "New leaders that the replicas of other groups on this node have seen."),
     (LEADER_CHANGES, "Terms in which this node has seen a leader."),
     (TIMERS_REFUSED, "Commands of timers that the replicas on this node have refused."),
     (REBUILDS, "Replicas on this node whose wrong or damaged state was replaced by the leader's."),

@@ -26,7 +26,7 @@ pub struct NodeOptions {
     /// The address where others can reach this node, if it isn't `address`. For a host name, see [`NodeBuilder::advertise`](crate::NodeBuilder::advertise).
     pub advertise: Option<SocketAddr>,
     /// The consensus protocol. Use the same on all nodes, and never change it for an existing data directory. Default Raft.
-    /// Only the default group runs this protocol; other groups run the one in their [`GroupSpec`](crate::groups::GroupSpec).
+    /// New groups run it too if you set [`GroupOptions::use_node_protocol`].
     pub protocol: Protocol,
     /// Settings of the protocol, such as the election timeout. Leave `id`, `seed` and `auto_campaign` alone: the data directory determines the
     /// first two, and a node always starts its own elections.
@@ -46,6 +46,12 @@ pub struct NodeOptions {
     /// Whether a node that [joins](crate::Start::Join) asks to become a voter once it has caught up. Otherwise it stays a learner, which has all data
     /// but doesn't count towards a quorum. Default true.
     pub votes: bool,
+    /// Whether a node without data only ever joins a cluster, and never takes part in creating one. Set it once the cluster exists, so that lost
+    /// or unmounted disks can't lead to a second, empty cluster. Default false.
+    pub join_only: bool,
+    /// The longest TTL plus lock delay that the cluster grants. A restored or recovered cluster then grants locks again after this time. Use the
+    /// same on all nodes. Default none: then it waits for [`Admin::resume_locks`](crate::Admin::resume_locks).
+    pub max_lock_ttl: Option<Duration>,
     /// Lets the leader decide who votes. The leader keeps the number of voters at the goal: it replaces dead voters by spare nodes, and removes the
     /// dead ones from the cluster. Start more nodes than the goal has voters, and use the same options on all of them. Default none: then every node
     /// that joins becomes a voter, and you replace dead ones with [`Admin::replace`](crate::Admin::replace).
@@ -107,6 +113,8 @@ impl NodeOptions {
             limits: Limits::default(),
             max_snapshot_bytes: 16 << 30,
             votes: true,
+            join_only: false,
+            max_lock_ttl: None,
             autopilot: None,
             compare_every: Duration::from_secs(3600),
             format: Format::Cbor,

@@ -7,6 +7,7 @@
 //! A cluster may have members outside the list. The node learns of them from a [`beacon`], and then probes them too.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use super::progress::Progress;
 use super::responder::BootstrapResponder;
 use crate::address::resolve_all;
 use crate::base::error::StartError;
-use crate::net::rpc::{Description, InitialCluster, Probe, Request, Stage, Target};
+use crate::net::rpc::{Description, InitialCluster, Probe, Request, Stage, Target, Unsent};
 use crate::replica::beacon;
 use crate::replica::launch::BoundNode;
 
@@ -69,9 +70,9 @@ pub(super) struct Search<'a> {
     peers: &'a [String],
     probes: Vec<Probe>,
     /// What each peer has said in the last round, or why it hasn't.
-    answers: Vec<Result<Description, String>>,
+    answers: Vec<Result<Description, Unsent>>,
     /// The answers of the members that a beacon has named, and that aren't in the list.
-    outsiders: Vec<(String, Result<Description, String>)>,
+    outsiders: Vec<(String, Result<Description, Unsent>)>,
     /// Since when the node has accepted beacons.
     listening: Option<Instant>,
     warn_at: Instant,
@@ -135,6 +136,7 @@ impl<'a> Search<'a> {
         let (mut earlier, mut rounds_without_members) = (None, 0);
         loop {
             self.round(earlier.is_some()).await;
+            self.check_ports()?;
             if !self.locate().await? {
                 self.pause(self.why_unlocated()).await;
                 continue;
@@ -166,8 +168,7 @@ impl<'a> Search<'a> {
                 }
             } else if self.own_seat().is_some() {
                 self.check_vote()?;
-                let stage = Stage::Empty { peers: self.peers.to_vec(), address: self.bound.address };
-                self.responder.confirm(stage, self.bound.name.clone());
+                self.responder.listen(self.peers, self.bound);
                 self.listening.get_or_insert_with(Instant::now);
             }
             earlier = founders;
@@ -287,6 +288,29 @@ impl<'a> Search<'a> {
         }
     }
 
+    /// Fails if other programs have addresses in the list, and all remaining peers are empty. Then there is no cluster to join, and none can be created.
+    fn check_ports(&self) -> Result<(), StartError> {
+        let mut wrong = None;
+        for (peer, answer) in self.peers.iter().zip(&self.answers) {
+            // Any other host name may only have a stale record.
+            let is_fixed = peer.parse::<SocketAddr>().is_ok() || peer.starts_with("localhost:");
+            match answer {
+                Err(unsent) if is_fixed && unsent.kind == io::ErrorKind::InvalidData => wrong = Some(unsent),
+                Ok(Description { stage: Stage::Empty { .. }, .. }) => {}
+                _ => return Ok(()),
+            }
+        }
+        let may_hear_of_cluster =
+            !self.outsiders.is_empty() || self.listening.is_some_and(|it| it.elapsed() < beacon::QUIET);
+        match wrong.filter(|_| !may_hear_of_cluster) {
+            Some(Unsent { why, .. }) => Err(StartError::InvalidAddress(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("{why}; correct the list for `bootstrap`"),
+            ))),
+            None => Ok(()),
+        }
+    }
+
     fn check_vote(&self) -> Result<(), StartError> {
         match self.bound.options.votes {
             true => Ok(()),
@@ -322,7 +346,7 @@ impl<'a> Search<'a> {
 
     /// The founders, if this is the first peer and all have confirmed that they are empty.
     fn founders(&self) -> Option<Vec<Founder>> {
-        let founder = |answer: &Result<Description, String>| match answer.as_ref().ok()? {
+        let founder = |answer: &Result<Description, Unsent>| match answer.as_ref().ok()? {
             Description { store, names, stage: Stage::Empty { peers, address }, .. }
                 if peers == self.peers =>
             {
@@ -357,6 +381,9 @@ impl<'a> Search<'a> {
     fn why_undecided(&self) -> String {
         let address = self.bound.address;
         match self.own_seat() {
+            Some(_) if self.bound.options.join_only => {
+                "waiting for a cluster to join, because `join_only` is set".to_owned()
+            }
             Some(_) => "waiting for a cluster, or for all peers to confirm that they are empty".to_owned(),
             None if self.bound.options.advertise.is_some()
                 || address != self.bound.endpoint.ports().address =>
@@ -371,11 +398,11 @@ impl<'a> Search<'a> {
     }
 
     async fn pause(&mut self, state: &str) {
-        let obstacle = |(peer, answer): (&String, &Result<Description, String>)| match answer
+        let obstacle = |(peer, answer): (&String, &Result<Description, Unsent>)| match answer
             .as_ref()
             .map(|it| &it.stage)
         {
-            Err(why) => Some(why.clone()),
+            Err(unsent) => Some(unsent.why.clone()),
             Ok(Stage::Starting) => Some(format!("{peer} is starting, or joins a cluster")),
             Ok(Stage::Empty { peers, .. }) if peers != self.peers => {
                 Some(format!("{peer} has the list {}", peers.join(",")))

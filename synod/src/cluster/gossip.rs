@@ -9,7 +9,7 @@ use synod_tcp::{Progress, TcpTransport};
 
 use crate::base::error::StartError;
 use crate::net::endpoint::Channel;
-use crate::replica::connected::point_to;
+use crate::replica::address_book::point_to;
 use crate::replica::launch::StartedReplica;
 use crate::replica::probe::stay_introduced;
 use crate::standalone::members::Members;

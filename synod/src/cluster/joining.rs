@@ -7,6 +7,7 @@
 //! | replace its predecessors, ask for a vote | that it has caught up | It continues in the background |
 //!
 //! A *predecessor* is an older member with this node's name or address, usually the same node before it lost its data.
+//! If that data returns, the predecessor takes its vote back from the *stand-in*, and removes it unless groups need it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -165,7 +166,7 @@ impl JoinTask {
         }
         // Whether the cluster has confirmed this node's membership and address. The local log may be outdated.
         let mut is_confirmed = false;
-        let mut probed = None;
+        let (mut probed, mut stand_in, mut has_warned) = (None, None, false);
         loop {
             let mut pause = group.election_timeout / 2;
             // While joining, wait for the commit. The next leader may undo an uncommitted promotion of this node or removal of its predecessor.
@@ -175,7 +176,11 @@ impl JoinTask {
             // If an operator demotes this node later, it doesn't ask again.
             self.wants_vote &= !is_final || me.is_none_or(|me| me.seat == Seat::Learner);
             is_confirmed &= is_final && me.is_some_and(|me| me.address == group.address);
-            let Some(request) = self.next_request(&members, is_confirmed) else {
+            stand_in = self
+                .stand_in(&members)
+                .or(stand_in)
+                .filter(|it| group.changes.stand_ins(&members, group.identity.id).contains(it));
+            let Some(request) = self.next_request(&members, is_confirmed, stand_in) else {
                 // Probe for missing host names. If the removal of a predecessor was undone, this node has forgotten that member's name.
                 let lacks_name = members.iter().any(|(_, it)| !group.changes.names.knows(it.store));
                 if self.unfinished.is_some() && lacks_name && probed.replace(version) != Some(version) {
@@ -198,7 +203,8 @@ impl JoinTask {
                 }
                 // Count as joined anyway. The predecessor may have the only copy of a group, and that must not keep this node from serving.
                 Response::Refused(why) if matches!(request, Request::Remove { .. }) => {
-                    if !group.is_joined.send_replace(true) {
+                    group.is_joined.send_replace(true);
+                    if !std::mem::replace(&mut has_warned, true) {
                         tracing::warn!("this node's former self stays a member for now: {why}");
                     }
                     pause = group.election_timeout * LONELY_TIMEOUTS;
@@ -218,7 +224,12 @@ impl JoinTask {
         matches!(timeout(limit, committed).await, Ok(Ok(_)))
     }
 
-    fn next_request(&self, members: &Configuration, is_confirmed: bool) -> Option<Request> {
+    fn next_request(
+        &self,
+        members: &Configuration,
+        is_confirmed: bool,
+        stand_in: Option<NodeId>,
+    ) -> Option<Request> {
         let id = self.group.identity.id;
         let announce = Request::Move { id: id.get(), store: self.group.store.0, address: self.group.address };
         if !is_confirmed {
@@ -230,6 +241,11 @@ impl JoinTask {
             return Some(
                 former().find(|old| members.votes(*old)).map_or(Request::Promote { id: id.get() }, replace),
             );
+        }
+        match stand_in {
+            Some(_) if !members.votes(id) => return Some(Request::Promote { id: id.get() }),
+            Some(other) if !members.votes(other) => return Some(Request::Remove { id: other.get() }),
+            _ => {}
         }
         let is_ghost =
             |other: &NodeId| self.unfinished.is_some() && !(self.has_autopilot && members.votes(*other));
@@ -243,6 +259,13 @@ impl JoinTask {
                 .last_error(ghost)
                 .map_or(announce, |_| Request::Remove { id: ghost.get() }),
         )
+    }
+
+    /// The stand-in that has this node's vote, once a connection to it has failed.
+    fn stand_in(&self, members: &Configuration) -> Option<NodeId> {
+        self.group
+            .voting_stand_in(members)
+            .filter(|it| !self.has_autopilot && self.group.changes.peers.last_error(*it).is_some())
     }
 
     /// Tries the request on this node, and then on the others. Without a leader, every node gets it, because they may have lost each other's addresses.
@@ -264,7 +287,7 @@ impl JoinTask {
         self.group.is_joined.send_replace(true);
     }
 
-    /// Waits until this node hasn't heard from a leader for long, or is listed at another address. `None` if it has stopped.
+    /// Waits until this node hasn't heard from a leader for long, is listed at another address, or has a stand-in. `None` if it has stopped.
     async fn until_lonely(&self) -> Option<()> {
         let (mut quiet, mut frames) = (0, 0);
         while quiet < LONELY_TIMEOUTS {
@@ -276,6 +299,9 @@ impl JoinTask {
                 .get(self.group.identity.id)
                 .is_some_and(|me| me.address != self.group.address)
             {
+                return Some(());
+            }
+            if self.stand_in(&self.group.members()).is_some() {
                 return Some(());
             }
             let status = self.group.status.borrow();

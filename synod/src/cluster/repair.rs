@@ -17,8 +17,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_tcp::Superseded;
 use synod_transport::ids::ClusterId;
-use synod_transport::store::StoreError;
-use synod_wal::WalError;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::progress::Progress;
@@ -31,6 +29,7 @@ use crate::net::rpc::{
 use crate::replica::introduction::store_verdict;
 use crate::replica::launch::BoundNode;
 use crate::replica::peers::{PEERS, StoredPeers};
+use crate::replica::repair::{Files, Repairable, is_damage};
 use crate::storage::copies::Lineage;
 use crate::storage::directory::{Directory, is_restoring};
 use crate::storage::record::{JOINING, Joining, NodeRecord};
@@ -45,7 +44,7 @@ const WARNING_DELAY: Duration = Duration::from_secs(2);
 
 /// A locked data directory that is damaged, and belongs to a cluster with other voters.
 pub(super) struct Repair {
-    damage: StartError,
+    damage: Repairable,
     location: Location,
     /// The records that are intact.
     record: NodeRecord,
@@ -64,6 +63,21 @@ enum Found {
     Original(SocketAddr),
 }
 
+/// What a repair waits for.
+#[derive(Debug, thiserror::Error)]
+enum Obstacle {
+    #[error("no quorum of intact nodes is reachable ({0})")]
+    NoQuorum(Response),
+    #[error("the leader is leaving or restarting")]
+    LeaderChanges,
+    #[error("the leader is connected to this node's data directory, so this may be a copy")]
+    MayBeCopy,
+    #[error("`damaged` in the data directory holds {0} incidents; delete them")]
+    QuarantineFull(usize),
+    #[error("cannot list `damaged` in the data directory: {0}")]
+    Quarantine(std::io::Error),
+}
+
 impl Repair {
     /// Prepares a repair, or returns `damage` if peers can't repair it. `seeds` are the other nodes that the program has named. This blocks.
     pub(crate) fn after(
@@ -72,15 +86,7 @@ impl Repair {
         seeds: Vec<String>,
         environment: &Environment,
     ) -> Result<Self, StartError> {
-        use StartError::{Files, IdentityLost, LogLost, SnapshotLost, Store};
-        if !matches!(
-            damage,
-            Files(WalError::Corrupt(_))
-                | Store(StoreError::Damaged(_))
-                | IdentityLost
-                | LogLost
-                | SnapshotLost
-        ) {
+        if !is_damage(&damage) {
             return Err(damage);
         }
         let record = NodeRecord::load(location.salvage()?, None, environment)?;
@@ -98,9 +104,10 @@ impl Repair {
         peers.others.extend(record.joining()?.into_iter().flat_map(|joining| joining.seeds));
         let is_restoring = is_restoring(&*record.identity.state)?;
         let is_refused = record.is_outdated()? || Lineage::load(&record.identity)?.is_copy();
-        if peers.is_only_voter || peers.others.is_empty() || is_restoring || is_refused {
+        if is_restoring || is_refused {
             return Err(damage);
         }
+        let damage = Repairable::new(damage, !peers.is_only_voter && !peers.others.is_empty())?;
         Ok(Self { damage, location, record, peers })
     }
 
@@ -123,7 +130,10 @@ impl Repair {
         ));
         let source = loop {
             let attempt = find_source(&router, &self.peers, &self.location, &bound.environment);
-            match timeout(ATTEMPT_TIMEOUT, attempt).await.unwrap_or_else(|_| Err(no_quorum("no response"))) {
+            match timeout(ATTEMPT_TIMEOUT, attempt)
+                .await
+                .unwrap_or_else(|_| Err(Obstacle::NoQuorum(Response::InDoubt("no response".to_owned()))))
+            {
                 Ok(Found::Source(source)) => break source,
                 Ok(Found::Original(at)) => {
                     let refuse = move || store_verdict(&mut self.record, Superseded::Running(at));
@@ -145,15 +155,14 @@ impl Repair {
         };
         if !source.overview.members.iter().any(|member| self.peers.ids.contains(&member.id)) {
             tracing::error!("this node isn't repaired, because it was removed from the cluster");
-            return Err(self.damage);
+            return Err(self.damage.0);
         }
         let environment = bound.environment.clone();
         bound.environment.blocking(move || self.set_aside(source, environment)).await
     }
 
     fn set_aside(self, source: Source, environment: Environment) -> Result<Directory, StartError> {
-        let Self { location, mut record, mut peers, .. } = self;
-        let failed = StartError::files("set the damaged files aside");
+        let Self { damage, location, mut record, mut peers } = self;
         let (own, others): (Vec<_>, Vec<_>) =
             source.overview.members.iter().partition(|member| peers.ids.contains(&member.id));
         let name = record.names()?.remove(&peers.store).flatten();
@@ -163,13 +172,11 @@ impl Repair {
         peers.ids = own.iter().map(|member| member.id).collect();
         peers.others = others.iter().map(|member| target(member).to_string()).collect();
 
-        let kept = location.keep_all().map_err(failed)?;
-        peers.save(&mut record)?;
-        let joining = Joining { seeds: peers.others, wants_vote, has_data: false };
-        record.set_joining(Some(&joining))?;
-        location.clear(&[PEERS, JOINING]).map_err(failed)?;
-        tracing::warn!("this node's files are kept in {}; it joins under a new id", kept.display());
-
+        let joining = Joining { seeds: peers.others.clone(), wants_vote, has_data: false };
+        damage.set_aside(Files::Default(&location, &[PEERS, JOINING]), || {
+            peers.save(&mut record)?;
+            record.set_joining(Some(&joining))
+        })?;
         drop(record);
         let mut directory = Directory::open(location.into_storage(), environment)?;
         let store = directory.record.store().0;
@@ -181,45 +188,43 @@ impl Repair {
     }
 }
 
-/// Makes one attempt to find a working cluster to repair from. The error says what the node waits for.
+/// Makes one attempt to find a working cluster to repair from.
 async fn find_source(
     router: &Router,
     own: &StoredPeers,
     location: &Location,
     environment: &Environment,
-) -> Result<Found, String> {
+) -> Result<Found, Obstacle> {
     // A linearizable read needs a quorum, even if the application then refuses the query.
     match router.request(Request::Query(Bytes::new())).await {
         Response::Done(_) | Response::Refused(_) => {}
-        response => return Err(no_quorum(response)),
+        response => return Err(Obstacle::NoQuorum(response)),
     }
     let overview = match router.request(Request::Overview).await {
         Response::Overview(overview) => overview,
-        response => return Err(no_quorum(response)),
+        response => return Err(Obstacle::NoQuorum(response)),
     };
     if let Some(original) = find_original(router, &overview, &own.ids).await {
         return Ok(Found::Original(original));
     }
     let leader = overview.members.iter().find(|it| it.id == overview.leader);
     let initial_cluster =
-        match router.request_to(&target(leader.ok_or("the leader is leaving")?), Request::DESCRIBE).await {
+        match router.request_to(&target(leader.ok_or(Obstacle::LeaderChanges)?), Request::DESCRIBE).await {
             Response::Description(leader) if leader.connected.contains(&own.store) => {
-                return Err(
-                    "the leader is connected to this node's data directory, so this may be a copy".to_owned()
-                );
+                return Err(Obstacle::MayBeCopy);
             }
             Response::Description(leader) => match leader.stage {
                 Stage::Member { initial_cluster, .. } => initial_cluster,
-                _ => return Err(no_quorum("the leader is restarting")),
+                _ => return Err(Obstacle::LeaderChanges),
             },
             Response::Unsupported(_) => None,
-            response => return Err(no_quorum(response)),
+            response => return Err(Obstacle::NoQuorum(response)),
         };
     let location = location.clone();
     match environment.blocking(move || location.incidents()).await {
         Ok(..MAX_INCIDENTS) => Ok(Found::Source(Source { overview, initial_cluster })),
-        Ok(count) => Err(format!("`damaged` in the data directory holds {count} incidents; delete them")),
-        Err(error) => Err(format!("cannot list `damaged` in the data directory: {error}")),
+        Ok(count) => Err(Obstacle::QuarantineFull(count)),
+        Err(error) => Err(Obstacle::Quarantine(error)),
     }
 }
 
@@ -234,10 +239,6 @@ async fn find_original(router: &Router, overview: &Overview, ids: &[u64]) -> Opt
         }
     }
     None
-}
-
-fn no_quorum(why: impl std::fmt::Display) -> String {
-    format!("no quorum of intact nodes is reachable ({why})")
 }
 
 fn target(member: &MemberStatus) -> Target {

@@ -1,5 +1,6 @@
 //! Answers peers while a node has no cluster yet.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
@@ -10,6 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::base::environment::wall_time;
 use crate::net::endpoint::Ports;
 use crate::net::rpc::{Contender, Description, Request, Response, Rpc, Server, Stage, serve};
+use crate::replica::launch::BoundNode;
 use crate::services::permissions::authorize;
 use crate::storage::record::HostNames;
 
@@ -27,6 +29,8 @@ struct Answers {
 #[derive(Default)]
 struct State {
     stage: Stage,
+    /// The node's list of peers and its address, once it accepts beacons.
+    listener: Option<(Vec<String>, SocketAddr)>,
     name: Option<String>,
     /// Whether the node has confirmed to the first peer that it is empty, since its own round began.
     is_outdated: bool,
@@ -49,10 +53,13 @@ impl BootstrapResponder {
         Self { answers, _server: AbortOnDropHandle::new(tokio::spawn(serve(ports.clients(), server))) }
     }
 
-    /// From now on, confirms that this node is empty.
-    pub(crate) fn confirm(&self, stage: Stage, name: Option<String>) {
+    /// From now on, accepts beacons. Unless the node may only join, it also confirms that it is empty.
+    pub(crate) fn listen(&self, peers: &[String], bound: &BoundNode) {
         let mut state = self.answers.lock();
-        (state.stage, state.name) = (stage, name);
+        (state.listener, state.name) = (Some((peers.to_vec(), bound.address)), bound.name.clone());
+        if !bound.options.join_only {
+            state.stage = Stage::Empty { peers: peers.to_vec(), address: bound.address };
+        }
     }
 
     /// From now on, tells peers that this node is about to start a cluster on its own.
@@ -75,7 +82,7 @@ impl BootstrapResponder {
     pub(super) fn decide(&self) -> bool {
         let mut state = self.answers.lock();
         if !state.is_outdated {
-            state.stage = Stage::Starting;
+            (state.stage, state.listener) = (Stage::Starting, None);
         }
         !state.is_outdated
     }
@@ -91,9 +98,9 @@ impl Answers {
 impl Rpc for Answers {
     async fn request(&self, request: Request) -> Response {
         let mut state = self.lock();
-        let (caller, is_confirming) = match (request, &state.stage) {
+        let (caller, is_confirming) = match (request, &state.listener) {
             (Request::Describe { store, is_confirming, .. }, _) => (store, is_confirming),
-            (Request::Beacon(it), Stage::Empty { address, peers })
+            (Request::Beacon(it), Some((peers, address)))
                 if it.is_for(state.name.as_deref(), *address) && it.covers(peers) =>
             {
                 state.members = it.others;

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::progress::Progress;
 use super::responder::BootstrapResponder;
 use crate::base::error::StartError;
-use crate::net::rpc::{Contender, Probe, Request, Response, Target};
+use crate::net::rpc::{Contender, Probe, Request, Response, Stage, Target};
 use crate::replica::launch::BoundNode;
 use crate::replica::peers::{PEERS, StoredPeers};
 use crate::storage::directory::Directory;
@@ -33,7 +33,8 @@ pub(super) struct Rivals {
     /// The clusters that don't count as rivals: this node's own, and possibly the one from which it was recovered.
     clusters: Vec<ClusterId>,
     /// Of several contenders, the one with the lowest rank starts. The id of the data directory breaks ties.
-    rank: (Contender, u64),
+    /// `None` for a node with other members, which gives way to all.
+    rank: Option<(Contender, u64)>,
     peers: Vec<String>,
     /// Whether the node waits for a silent peer. It does so only at its first start, and only for a list that the operator can change.
     needs_all: bool,
@@ -53,7 +54,8 @@ enum Found {
 }
 
 impl Rivals {
-    /// `None` unless the node is the only member of its cluster. `list` is that for `bootstrap`, and `seeds` are from `Start::Join`. This blocks.
+    /// `None` unless the node is the only member of its cluster, or has [lost](crate::replica::rivalry) to another cluster.
+    /// `list` is that for `bootstrap`, and `seeds` are from `Start::Join`. This blocks.
     pub(super) fn of(
         directory: &mut Directory,
         list: Option<Vec<String>>,
@@ -67,7 +69,7 @@ impl Rivals {
         if !is_alone
             || record.initial_cluster()?.is_some_and(|initial_cluster| initial_cluster.founders.len() > 1)
         {
-            return Ok(None);
+            return Ok(Self::after_defeat(identity.cluster, record.rivals()?, &list.unwrap_or_default()));
         }
         let is_first = StoredPeers::load(record)?.is_none();
         let (needs_all, mut clusters) = (is_first && list.is_some(), vec![identity.cluster]);
@@ -86,7 +88,19 @@ impl Rivals {
         known.retain(|it| !needs_all || peers.contains(it));
         peers.extend(known.iter().cloned());
         let contender = if is_first { Contender::Restored } else { Contender::Restarting };
-        Ok(Some(Self { clusters, rank: (contender, record.store().0), peers, needs_all, known }))
+        Ok(Some(Self { clusters, rank: Some((contender, record.store().0)), peers, needs_all, known }))
+    }
+
+    /// The node waits for the listed rivals. Otherwise its cluster would take over whenever the other one restarts.
+    fn after_defeat(cluster: ClusterId, peers: Vec<String>, list: &[String]) -> Option<Self> {
+        let known = Vec::from_iter(peers.iter().filter(|it| list.contains(it)).cloned());
+        (!peers.is_empty()).then(|| Self {
+            clusters: vec![cluster],
+            rank: None,
+            peers,
+            needs_all: false,
+            known,
+        })
     }
 
     /// Returns once the node may start. After the responder is dropped, the node must close connections or answer as a member.
@@ -96,7 +110,9 @@ impl Rivals {
         responder: &BootstrapResponder,
         progress: &Progress,
     ) -> Result<(), StartError> {
-        responder.contend(self.rank.0);
+        if let Some((contender, _)) = self.rank {
+            responder.contend(contender);
+        }
         progress.report("making sure that no peer runs another cluster");
         let is_own = |peer: &String| Some(peer) == bound.name.as_ref() || *peer == bound.address.to_string();
         let peers: Vec<_> = self.peers.iter().filter(|peer| !is_own(peer)).collect();
@@ -110,7 +126,11 @@ impl Rivals {
                     Found::Rival => return Err(StartError::OtherCluster(peer.clone())),
                     Found::Contender => format!("{peer} is about to start a cluster too"),
                     Found::Starting(why) if begun.elapsed() < STARTING_TIMEOUT => why,
-                    Found::Starting(why) | Found::Silence(why) if self.needs_all => why,
+                    Found::Starting(why) | Found::Silence(why)
+                        if self.needs_all || self.has_lost_to(peer) =>
+                    {
+                        why
+                    }
                     _ => continue,
                 });
             }
@@ -120,7 +140,7 @@ impl Rivals {
                 (_, false) => {}
             }
             let step = format!(
-                "this node is a cluster on its own, and waits until it knows that no peer runs another one: {}. If those hosts are gone, start it once without them in `bootstrap`",
+                "this node waits until it knows that no peer runs another cluster: {}. If those hosts are gone, start it once without them in `bootstrap`",
                 obstacles.join("; ")
             );
             progress.report(&step);
@@ -132,6 +152,10 @@ impl Rivals {
         }
     }
 
+    fn has_lost_to(&self, peer: &str) -> bool {
+        self.rank.is_none() && self.known.iter().any(|it| it == peer)
+    }
+
     async fn probe(&self, bound: &BoundNode, peer: &str) -> Found {
         use ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, NotConnected, UnexpectedEof};
         // A malformed seed leads to no node.
@@ -139,8 +163,11 @@ impl Rivals {
         let mut probe = Probe::new(&bound.endpoint.ports().network, target).expecting(self.clusters.clone());
         match probe.request(Request::DESCRIBE).await {
             Ok(Response::Description(it)) => match it.contender.map(|contender| (contender, it.store)) {
-                Some(rank) if rank < self.rank => Found::Rival,
-                Some(rank) if rank > self.rank => Found::Contender,
+                Some(rank) if self.rank.is_none_or(|own| rank < own) => Found::Rival,
+                Some(rank) if Some(rank) > self.rank => Found::Contender,
+                None if it.stage == Stage::Starting && self.has_lost_to(peer) => {
+                    Found::Silence(format!("{peer} has run another cluster, and is starting"))
+                }
                 _ => Found::Nothing,
             },
             Ok(response) if response.is_temporary() => Found::Starting(format!("{peer}: {response}")),

@@ -27,21 +27,9 @@ impl RunningNode {
     pub(crate) fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.lifecycle.drain().await;
-            tokio::join!(biased; self.hand_over_default_group(), self.lifecycle.hand_over());
+            self.lifecycle.hand_over().await;
             self.group.handle.stop().await;
             self.lifecycle.stopped().await;
         })
-    }
-
-    /// Transfers the leadership if this node leads and is connected to another voter. Without one, a transfer would only wait for its timeout.
-    async fn hand_over_default_group(&self) {
-        let (group, members) = (&self.group, self.group.members());
-        let is_successor =
-            |id| id != group.identity.id && members.votes(id) && group.changes.peers.reached(id).is_some();
-        if group.require_leader().is_ok() && members.iter().any(|(id, _)| is_successor(id)) {
-            if let Err(error) = group.changes.transfer(None).await {
-                tracing::debug!("nobody has taken over the leadership: {error}");
-            }
-        }
     }
 }

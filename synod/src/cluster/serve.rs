@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
-use crate::net::rpc::{Link, Request, Response, Router, Rpc, Server, Target, serve};
+use crate::net::rpc::{Link, Request, Response, Router, Rpc, Server, Stopping, Target, serve};
 use crate::replica::group::DefaultReplica;
 use crate::replica::launch::StartedReplica;
 use crate::replica::lifecycle::{Gate, Lifecycle};
@@ -61,7 +61,7 @@ impl Rpc for Gated {
                 Response::Redirect(leader) if is_default => self.redirect(leader),
                 response => response,
             },
-            Err(why) => Response::NotDone(why),
+            Err(why) => Response::NotDone(why.to_string()),
         }
     }
 }
@@ -133,7 +133,7 @@ impl Rpc for Local {
         }
     }
 
-    fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, String> {
+    fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, Stopping> {
         Ok(Some(self.lifecycle.gate.enter()?))
     }
 }

@@ -20,10 +20,11 @@ use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::options::NodeOptions;
 use crate::base::protocol::Protocol;
-use crate::replica::launch::{BoundNode, Engine};
+use crate::replica::assembly::Engine;
+use crate::replica::launch::BoundNode;
 use crate::replica::space;
 use crate::services::backup::error::BackupError;
-use crate::services::backup::restore::run_restore;
+use crate::services::backup::restore::{reserve, run_restore};
 use crate::services::builtin::Builtins;
 use crate::storage::Storage;
 use crate::storage::directory::{Directory, Recovered};
@@ -89,7 +90,12 @@ impl NodeSpec {
             let Self { storage, options, environment, skipped, recovery, .. } = self;
             let (address, inner) = (options.advertise.unwrap_or(options.address), environment.clone());
             let recover = move || {
-                let mut directory = open(storage, true, |storage| Directory::open(storage, inner))?;
+                let bare = storage.without_stores();
+                let opened = open(storage, true, |storage| Directory::open(storage, inner));
+                if matches!(opened, Err(StartError::Missing(_))) {
+                    reserve(bare, None);
+                }
+                let mut directory = opened?;
                 let replica = app.open(&directory, Builtins::empty(None), skipped)?;
                 let (replica, _) = replica.claim_for(&mut directory, true)?;
                 directory.recover(replica, address, &recovery)
@@ -99,9 +105,10 @@ impl NodeSpec {
     }
 
     pub(crate) fn restore(self, backup: PathBuf) -> BoxFuture<'static, Result<Recovered, BackupError>> {
-        let Self { storage, environment, recovery, .. } = self;
+        let Self { storage, environment, recovery, extras, .. } = self;
         let inner = environment.clone();
-        let restore = move || run_restore(&backup, storage, &recovery, inner, &mut |_, _| ());
+        let restore =
+            move || run_restore(&backup, storage, extras.group_stores, &recovery, inner, &mut |_, _| ());
         Box::pin(async move { environment.blocking(restore).await })
     }
 
@@ -117,7 +124,10 @@ impl NodeSpec {
             return Err(StartError::Refused("no node of the cluster was given".to_owned()));
         }
         let Self { storage, options, network, environment, engine, skipped, extras, progress, .. } = self;
-        let (must_exist, seeds) = (matches!(entry, Entry::Start(Start::Existing)), entry.seeds());
+        let (must_exist, seeds) = (
+            matches!(&entry, Entry::Start(start) if *start == Start::Existing || *start == Start::Bootstrap && options.join_only),
+            entry.seeds(),
+        );
         storage.await_databases().await?;
         let inner = environment.clone();
         let found = environment.blocking(move || find(storage, must_exist, seeds, &inner)).await?;
@@ -132,14 +142,18 @@ impl NodeSpec {
         if self.extras.kinds.is_empty() {
             return;
         }
-        if self.storage.log.is_some() || self.storage.snapshots.is_some() {
+        if (self.storage.log.is_some() || self.storage.snapshots.is_some())
+            && self.extras.group_stores.is_empty()
+        {
             tracing::warn!(
-                "only the default group uses `log_store` and `snapshot_store`; the other groups use the built-in stores"
+                "only the default group uses `log_store` and `snapshot_store`; the other groups use the built-in stores, unless the program sets `group_log_store` or `group_snapshot_store`"
             );
         }
-        if self.engine.is_some() || self.options.protocol != Protocol::default() {
+        if (self.engine.is_some() || self.options.protocol != Protocol::default())
+            && !self.options.groups.use_node_protocol
+        {
             tracing::info!(
-                "only the default group runs this node's protocol; the other groups run Raft, unless `GroupSpec::protocol` chooses another one"
+                "only the default group runs this node's protocol; the other groups run Raft, unless they are created with another one, or `groups.use_node_protocol` is set"
             );
         }
     }
@@ -148,6 +162,9 @@ impl NodeSpec {
     async fn prepare(&mut self) -> Result<Option<String>, StartError> {
         if self.engine.is_some() && self.options.protocol != Protocol::default() {
             return Err(StartError::Option("`protocol` has no effect together with `replicated_log`"));
+        }
+        if !self.extras.group_stores.is_empty() && self.storage.directory().is_none() {
+            return Err(StartError::Option("custom stores for groups need a data directory"));
         }
         self.extras.check()?;
         self.options.groups.check().map_err(StartError::Option)?;

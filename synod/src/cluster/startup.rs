@@ -27,10 +27,11 @@ use crate::base::message::program::Program;
 use crate::base::options::NodeOptions;
 use crate::base::retry::Retry;
 use crate::net::rpc::{Request, Response, Router, Rpc, until_final};
+use crate::replica::assembly::Engine;
 use crate::replica::database::Unchecked;
 use crate::replica::erased::{AnyService, AppType, migration};
 use crate::replica::group::DefaultReplica;
-use crate::replica::launch::{BoundNode, Engine, StartedReplica};
+use crate::replica::launch::{BoundNode, StartedReplica};
 use crate::replica::probe;
 use crate::replica::requests::Serve as _;
 use crate::replica::settings::SettingsTurn;
@@ -47,6 +48,7 @@ use crate::services::locks::server::LockServer;
 use crate::services::redundancy::Surveyor;
 use crate::services::shared_log::SharedLog;
 use crate::services::supervision::Supervisor;
+use crate::storage::custom::CustomStores;
 use crate::storage::directory::Directory;
 use crate::storage::record::Joining;
 
@@ -63,6 +65,7 @@ pub(crate) struct Extras {
     pub(crate) gossip: Option<bytes::Bytes>,
     /// The kinds of groups. A node without any doesn't host groups.
     pub(crate) kinds: Kinds,
+    pub(crate) group_stores: CustomStores,
     catalog: Arc<Mirror>,
 }
 
@@ -205,13 +208,13 @@ async fn complete(
     adopt_format(node).await?;
     let (log, condition) = (Arc::new(SharedLog::new(Arc::clone(group), app_type)), feed.condition().clone());
     group.is_joined.send_replace(plan.joining.is_none());
-    let (kinds, catalog) = (extras.kinds, extras.catalog);
+    let (kinds, stores, catalog) = (extras.kinds, extras.group_stores, extras.catalog);
     let program = program(app_type, &kinds);
     let surveyor = Surveyor::install(node, Arc::clone(&catalog), &plan.former);
     let groups = match kinds.is_empty() {
         true => without_kinds::check_recovered(node, &catalog).map(|()| None)?,
         false => {
-            let hosting = Hosting { kinds, catalog: Arc::clone(&catalog), surveyor: Arc::clone(&surveyor) };
+            let hosting = Hosting { kinds, stores, catalog: catalog.clone(), surveyor: surveyor.clone() };
             Some(host_groups(node, hosting, &log, &plan).await?)
         }
     };
@@ -221,7 +224,7 @@ async fn complete(
     }
     let registered = groups.as_ref().filter(|_| plan.is_founding || plan.joining.is_some() || is_alone(node));
     let registered = registered.map(GroupServer::registered);
-    let (locks, grantor) = LockServer::new(Arc::clone(&log), environment.clone());
+    let (locks, grantor) = LockServer::new(Arc::clone(&log), environment.clone(), node.options.max_lock_ttl);
     let (backups, released) =
         BackupServer::new(group.identity.cluster, environment.clone(), lifecycle.shutdown.clone());
     lifecycle.spawn_graceful(released);
@@ -269,7 +272,8 @@ fn look_after_app(node: &StartedReplica, services: Arc<Services>) {
     }
     lifecycle.spawn(guard_watches(Arc::clone(group), services.feed.clone()));
     lifecycle.spawn(count_sessions(Arc::clone(&services.log)));
-    lifecycle.spawn(count_failures(services));
+    lifecycle.spawn(count_failures(Arc::clone(&services)));
+    lifecycle.spawn(async move { services.locks.watch_suspension().await });
 }
 
 /// Switches a new cluster to format version 3, if the options ask for that.
@@ -278,7 +282,7 @@ async fn adopt_format(node: &StartedReplica) -> Result<(), StartError> {
     // Migrate here only as the sole member. The first snapshot can list several members, and only one of them will lead.
     if node.is_unused && options.format == Format::Cbor && group.members().iter().count() == 1 {
         let migrate = || async { matches!(group.propose(migration()).await, Response::Done(_)) };
-        until(node, migrate).await.map_err(StartError::Failed)?;
+        until(node, migrate).await?;
     }
     Ok(())
 }
@@ -296,7 +300,7 @@ async fn host_groups(
     // A sole member first waits for the current catalog, which alone can tell whether the node has lost groups or was recovered.
     if is_alone(node) {
         let is_current = async || node.group.catch_up().await.is_ok() && node.group.require_leader().is_ok();
-        until(node, is_current).await.map_err(StartError::Failed)?;
+        until(node, is_current).await?;
     }
     hosting.start(node, Arc::clone(log), plan.former.clone(), is_alone(node)).await
 }
@@ -331,17 +335,17 @@ async fn settle(
         let caught_up = tokio::select! {
             biased;
             caught_up = until(node, || is_current_after_rebuild(group, condition)) => caught_up,
-            () = join_task(false, None).keep() => Err(stop(node).await),
+            () = join_task(false, None).keep() => Err(StartError::Failed(stop(node).await)),
             never = explain_catch_up(group, plan.is_founding, progress) => match never {},
         };
         let is_stalled = group.status.borrow().stalled.is_some();
-        caught_up.map_err(if is_stalled { StartError::Failed } else { StartError::Refused })?;
+        caught_up.map_err(|error| if is_stalled { error } else { StartError::Refused(error.to_string()) })?;
     } else if members.iter().all(|(other, _)| members.votes(other) == (other == id)) && members.votes(id) {
         // The only voter needs nobody else, so it can be as ready as after its first start.
         // With Multi-Paxos, a read can succeed before the node leads.
-        until(node, || async { group.require_leader().is_ok() }).await.map_err(StartError::Failed)?;
-        until(node, is_current).await.map_err(StartError::Failed)?;
-        until(node, || take_address(group)).await.map_err(StartError::Failed)?;
+        until(node, || async { group.require_leader().is_ok() }).await?;
+        until(node, is_current).await?;
+        until(node, || take_address(group)).await?;
     }
     // Check before asking for a vote. If a voter refused to run, the cluster might lack the quorum to remove it.
     if let Some(catalog) = unhosted {
@@ -434,12 +438,12 @@ async fn restored(node: &StartedReplica) -> Result<(), StartError> {
 async fn until<F: Future<Output = bool>>(
     node: &StartedReplica,
     attempt: impl Fn() -> F,
-) -> Result<(), String> {
+) -> Result<(), StartError> {
     let mut retry = Retry::forever();
     while !attempt().await {
         let Status { stopped, stalled, .. } = node.group.handle.status();
         if stopped || stalled.is_some() {
-            return Err(stop(node).await);
+            return Err(StartError::Failed(stop(node).await));
         }
         retry.pause().await;
     }

@@ -5,6 +5,7 @@ mod connection;
 pub(crate) mod dial;
 pub(crate) mod known;
 mod probe;
+pub(crate) mod route;
 mod router;
 mod server;
 pub(crate) mod wire;
@@ -18,6 +19,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synod_service::internal::ClientSession as Session;
 use synod_service::{Answer, Ask, Cluster, WatchError};
+use synod_tcp::Role;
 use synod_transport::time::Instant;
 
 use super::security::Caller;
@@ -27,13 +29,28 @@ pub(crate) use crate::base::message::{
     Response, Stage,
 };
 use crate::base::retry::Retry;
+pub(crate) use connection::Unsent;
 pub(crate) use dial::Target;
 pub(crate) use probe::Probe;
 pub(crate) use router::Router;
 pub(crate) use server::{Clients, Roster, Server, refuse, serve};
 
 /// Returns the request to execute for a caller, or why the caller may not make it.
-pub(crate) type Authorize = fn(&Caller, Request) -> Result<Request, String>;
+pub(crate) type Authorize = fn(&Caller, Request) -> Result<Request, Denial>;
+
+/// A caller's role doesn't allow its request.
+#[derive(Debug, thiserror::Error)]
+#[error("{name:?} has the role {role}, and this request needs {required}")]
+pub(crate) struct Denial {
+    pub(crate) name: String,
+    pub(crate) role: Role,
+    pub(crate) required: Role,
+}
+
+/// The node in this process takes no more requests.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("the node is stopping, or has stopped")]
+pub(crate) struct Stopping;
 
 /// Somebody who answers requests: a node in this process, or a cluster elsewhere.
 #[async_trait]
@@ -47,7 +64,7 @@ pub(crate) trait Rpc: Send + Sync {
     }
 
     /// See [`Cluster::enter`].
-    fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, String> {
+    fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, Stopping> {
         Ok(None)
     }
 }
@@ -156,6 +173,6 @@ impl Cluster for Application {
     }
 
     fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, String> {
-        self.rpc.enter()
+        self.rpc.enter().map_err(|it| it.to_string())
     }
 }

@@ -1,4 +1,7 @@
-//! Who may connect, and as whom. This is the only file in `net` that differs with the feature `tls`.
+//! Who may connect, and as whom. This is the only module in `net` that differs with the feature `tls`.
+
+#[cfg(feature = "tls")]
+mod encrypted;
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,11 +14,13 @@ use synod_tcp::{Network, Plaintext, Refusal, Role, Stream};
 use synod_tcp::{Tls, TlsMode};
 
 #[cfg(feature = "tls")]
-use crate::base::metrics::{CA_EXPIRY, CERTIFICATE_EXPIRY, TLS_RELOAD_FAILING, TLS_STALE_DIALS};
+use crate::base::metrics::{CA_EXPIRY, CERTIFICATE_EXPIRY, TLS_RELOAD_FAILING};
 use crate::base::options::NodeOptions;
 
 /// The first byte of a TLS handshake.
 pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
+/// How long such a handshake may take, on both sides.
+pub(crate) const TLS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(15);
 /// How often the TLS files are checked without a handshake.
 #[cfg(feature = "tls")]
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -117,10 +122,21 @@ impl Security {
         crate::base::environment::Environment::default().blocking(move || tls.reload()).await
     }
 
+    /// See `Tls::flaw`. With `is_fresh`, the files are read first.
+    pub(crate) async fn flaw(&self, is_fresh: bool) -> Option<(String, bool)> {
+        let tls = self.tls.clone()?;
+        let look = move || {
+            // The error becomes the flaw.
+            drop(is_fresh.then(|| tls.reload()));
+            tls.flaw()
+        };
+        crate::base::environment::Environment::default().blocking(look).await
+    }
+
     /// The network for outgoing connections.
     pub(crate) fn dialling(&self, network: Arc<dyn Network>) -> Arc<dyn Network> {
         match self.tls.clone().filter(|tls| tls.mode() != TlsMode::Allow) {
-            Some(tls) => Arc::new(Encrypted { network, tls }),
+            Some(tls) => Arc::new(encrypted::Encrypted::new(network, tls)),
             None => network,
         }
     }
@@ -143,6 +159,10 @@ impl Security {
         true
     }
 
+    pub(crate) async fn flaw(&self, _is_fresh: bool) -> Option<(String, bool)> {
+        None
+    }
+
     pub(crate) fn watch(&self) -> impl Future<Output = ()> + use<> {
         std::future::ready(())
     }
@@ -160,32 +180,4 @@ impl Security {
 async fn decline(mut stream: Box<dyn Stream>) -> io::Error {
     synod_tcp::refuse(&mut stream, Refusal::Tls).await;
     io::Error::new(io::ErrorKind::PermissionDenied, "it speaks TLS, and this node has none")
-}
-
-/// Dials with TLS. It listens like the network below, because the endpoint answers handshakes itself.
-#[cfg(feature = "tls")]
-struct Encrypted {
-    network: Arc<dyn Network>,
-    tls: Tls,
-}
-
-#[cfg(feature = "tls")]
-#[async_trait::async_trait]
-impl Network for Encrypted {
-    async fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn synod_tcp::Listener>> {
-        self.network.listen(address).await
-    }
-
-    async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
-        let stream = self.tls.connect(self.network.connect(address).await?).await;
-        // Count stale credentials at each dial, because a client has no background task that could keep a gauge up to date.
-        if let Some(reason) = self.tls.reload_failure() {
-            metrics::counter!(TLS_STALE_DIALS, "reason" => reason).increment(1);
-        }
-        stream
-    }
-
-    async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
-        self.network.resolve(name).await
-    }
 }

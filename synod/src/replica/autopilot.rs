@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use synod_membership::autopilot::{Action, Goal, Liveness, Node as Seen, View, advise};
 use synod_membership::configuration::History;
 use synod_transport::ids::NodeId;
-use synod_transport::replication::ReplicatedLog;
+use synod_transport::quorum::Situation;
 use synod_transport::time::Instant;
 
 /// Tracks on the leader which members are alive and since when, and derives membership changes from that.
@@ -23,12 +23,17 @@ impl Autopilot {
     ///
     /// Each dead learner gets its own advice, and the last advice ignores them all. Groups may need a dead learner for as long as it is down,
     /// and its refused removal must not block the removal of a dead voter or of another dead learner.
-    pub(super) fn advise(&mut self, now: Instant, leader: &impl ReplicatedLog<History>) -> Vec<Action> {
-        let Some(situation) = leader.situation() else {
+    pub(super) fn advise(
+        &mut self,
+        now: Instant,
+        history: &History,
+        situation: Option<Situation>,
+    ) -> Vec<Action> {
+        let Some(situation) = situation else {
             self.seen.clear();
             return Vec::new();
         };
-        let (_, members) = leader.history().latest();
+        let (_, members) = history.latest();
         let nodes = members.iter().enumerate().map(|(slot, (id, member))| {
             let liveness = if situation.live.contains(slot) { Liveness::Alive } else { Liveness::Dead };
             let seen = self.seen.entry(id).or_insert((liveness, now));
@@ -44,8 +49,7 @@ impl Autopilot {
             let mut nodes = nodes.clone();
             let kept = nodes.iter_mut().filter(|node| is_dead_learner(node) && Some(node.id) != removable);
             kept.for_each(|node| node.liveness = Liveness::Suspect);
-            advise(&self.goal, &View { now, history: leader.history(), situation, nodes: &nodes, health: 0 })
-                .action
+            advise(&self.goal, &View { now, history, situation, nodes: &nodes, health: 0 }).action
         };
         let dead = nodes.iter().filter(|node| is_dead_learner(node)).map(|node| Some(node.id));
         dead.chain([None]).filter_map(advice).collect()

@@ -14,9 +14,9 @@ use synod_transport::ids::NodeId;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::group::DefaultReplica;
-use crate::base::error::StartError;
-use crate::net::rpc::{Beacon, Probe, Request, Target};
-use crate::storage::record::SharedRecord;
+use super::group::claims::CONTESTED;
+use crate::base::message::health::Cause;
+use crate::net::rpc::{Beacon, Probe, Request, Response, Target};
 use crate::storage::recovery::is_recovered;
 
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -25,13 +25,16 @@ const MAX_SILENT: u32 = 8;
 /// How long an empty node waits for a beacon: two intervals, and some time to connect.
 pub(crate) const QUIET: Duration = Duration::from_millis(600);
 
-/// Sends beacons to the peers that may be empty. `list` is the list of peers that this node was given for `bootstrap`.
-pub(super) async fn send(group: Arc<DefaultReplica>, network: Arc<dyn Network>, list: Vec<String>) {
+/// Sends beacons to the peers that may be empty.
+pub(super) async fn send(group: Arc<DefaultReplica>, network: Arc<dyn Network>, join_only: bool) {
     let (mut probes, mut ticks) = (BTreeMap::<String, (Probe, u32)>::new(), interval(INTERVAL));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
-        let (receivers, all) = receivers(&group, &list);
+        let (receivers, all) = receivers(&group, &group.list);
+        // Beacons don't help if this node boots first after a power cut.
+        let has_outgrown_list = all.len() > 1 && all.get(..1) == Some(&group.list);
+        group.changes.health.set(Cause::MayCreateCluster, has_outgrown_list && !join_only);
         let probe = |member: String| {
             let new = || Some((Probe::new(&network, Target::parse(&member).ok()?), 0));
             let probe = probes.remove(&member).filter(|(_, silent)| *silent < MAX_SILENT).or_else(new)?;
@@ -46,6 +49,9 @@ pub(super) async fn send(group: Arc<DefaultReplica>, network: Arc<dyn Network>, 
             // Ignore failures: most beacons reach nobody, and `watch_peers` warns of that. A slow connection is kept for the next beacon.
             let sent = timeout(INTERVAL, probe.request(Request::Beacon(Box::new(beacon)))).await;
             *silent = if sent.is_ok() { 0 } else { *silent + 1 };
+            if matches!(sent, Ok(Ok(Response::Done(reply))) if reply == CONTESTED) {
+                group.contest(probe).await;
+            }
         }))
         .await;
     }
@@ -56,8 +62,7 @@ fn receivers(group: &DefaultReplica, list: &[String]) -> (Vec<String>, Vec<Strin
     let (members, own) = (group.members(), group.identity.id);
     let advertised = |it: &Member| group.changes.advertised(it);
     let others = || members.iter().filter(|(id, _)| *id != own);
-    let mut all =
-        Vec::from_iter(members.get(own).into_iter().chain(others().map(|(_, it)| it)).map(advertised));
+    let mut all = group.advertised();
     // A restored or recovered node has no members yet, and may be missing from the lists of its peers.
     if others().next().is_none() && members.votes(own) && is_recovered(group.identity.cluster) {
         let peers = Vec::from_iter(list.iter().filter(|it| !all.contains(it)).cloned());
@@ -73,29 +78,4 @@ fn receivers(group: &DefaultReplica, list: &[String]) -> (Vec<String>, Vec<Strin
         group.changes.peers.reached(*id).is_none() || founder == Some(advertised(it))
     };
     (others().filter(may_be_empty).map(|(_, it)| advertised(it)).collect(), all)
-}
-
-/// Stops a node that has created a cluster from a list of only itself, and is still alone in it, if a beacon shows that there was a cluster
-/// already. That happens if the members were down or cut off while the node listened.
-pub(super) async fn stop_if_second(group: Arc<DefaultReplica>, record: SharedRecord) {
-    let founders = group.initial_cluster.as_ref().map(|initial_cluster| initial_cluster.founders.as_slice());
-    if !matches!(founders, Some([(store, ..)]) if *store == group.store.0) {
-        return;
-    }
-    let name = group.changes.names.of(group.store);
-    let is_proof = |it: &Beacon| {
-        it.cluster != group.identity.cluster.0
-            && it.has_leader
-            && it.is_for(name.as_deref(), group.address)
-            && group.members().ids().ids() == [group.identity.id]
-    };
-    let mut beacons = group.beacon.subscribe();
-    let heard = beacons.wait_for(|it| it.as_deref().is_some_and(is_proof)).await.map(|it| it.clone());
-    let Ok(Some(beacon)) = heard else { return };
-    let why = StartError::OtherCluster(beacon.others.first().cloned().unwrap_or_default()).to_string();
-    tracing::error!("{why}");
-    if let Err(error) = record.with(move |record| record.set_rivals(&beacon.others)).await {
-        tracing::warn!(%error, "cannot store the members of that cluster, so the next start won't ask them");
-    }
-    group.end(why).await;
 }

@@ -1,5 +1,8 @@
-//! Changes of the members and the leader. Each describes a goal and takes safe steps towards it, so it can always be repeated.
+//! Changes of the cluster's members and of the default group's leader. Each describes a goal and takes safe steps towards it, so it can always be repeated.
 
+mod polling;
+
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
@@ -8,27 +11,29 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use synod_membership::autopilot::Action;
-use synod_membership::configuration::{Change, ChangeError, Configuration, Member, Request, StoreId, plan};
-use synod_node::{CommandError, Status};
+use synod_membership::configuration::{Change, ChangeError, Configuration, Member, StoreId};
+use synod_node::Status;
 use synod_tcp::Peers;
 use synod_transport::ids::{LogIndex, NodeId, Position};
-use synod_transport::machine::Refusal;
-use synod_transport::quorum::{NodeSet, Phase, QuorumSystem as _, Verdict};
-use synod_transport::replication::{Command, News};
 use tokio::sync::{OwnedMutexGuard, watch};
 
+use super::address_book::point_to;
 use super::clock::Clock;
-use super::connected::{Operate, View, point_to};
+use super::health::LocalHealth;
 use super::names::Names;
 use super::priorities::Priorities;
+use super::reports::Poller;
+use super::steering::{Plan, Seats, Steering};
+use super::steps::{Goal, Step, voters};
+use super::upkeep::compaction::LocalReplica;
 use crate::base::error::OperationError;
 use crate::net::rpc::{Roster, Target};
 
 /// How long the status may lag behind the protocol.
 const STATUS_DELAY: Duration = Duration::from_millis(100);
 
-/// Computes the wanted configuration from the current one.
-type Goal<'a> = dyn Fn(&Configuration) -> Result<Configuration, OperationError> + Sync + 'a;
+/// Computes the goal from the current configuration.
+type Aim<'a> = dyn Fn(&Configuration) -> Result<Goal, OperationError> + Sync + 'a;
 
 /// Who wants a member removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,21 +46,21 @@ pub(crate) enum Removal {
     Forced,
 }
 
-/// Checks a removal against the other groups: whether they need the member, and which members are running.
+/// Checks a removal against the other groups.
 #[async_trait]
 pub(crate) trait Guard: Send + Sync {
     /// Fails if groups need the node. The permission holds until the returned guard is dropped, or the members change.
     async fn permit(&self, node: NodeId, removal: Removal) -> Result<OwnedMutexGuard<()>, OperationError>;
-
-    /// Asks these members, and returns those that answer.
-    async fn running(&self, members: &Configuration) -> Vec<NodeId>;
 }
 
 /// Changes the members and the leader of the default group, with any protocol and any service.
 pub(crate) struct Changes {
     pub(crate) id: NodeId,
-    pub(super) control: Arc<dyn Operate>,
-    pub(crate) view: watch::Receiver<View>,
+    pub(crate) replica: LocalReplica,
+    /// On a leader with an autopilot: what to do next, in the order of preference.
+    pub(super) advice: watch::Receiver<Vec<Action>>,
+    pub(crate) health: LocalHealth,
+    pub(super) poller: Poller,
     pub(crate) status: watch::Receiver<Status>,
     pub(crate) peers: Peers,
     pub(crate) names: Names,
@@ -67,22 +72,22 @@ pub(crate) struct Changes {
 
 impl Changes {
     pub(crate) fn members(&self) -> Configuration {
-        self.view.borrow().members.1.clone()
+        self.replica.view.borrow().members.1.clone()
     }
 
     /// The entry with the latest configuration.
     pub(crate) fn version(&self) -> Position {
-        self.view.borrow().members.0
+        self.replica.view.borrow().members.0
     }
 
     /// Waits until the latest configuration is no longer the one at `since`. `None` if the node has stopped.
     pub(crate) async fn changed(&self, since: Position) -> Option<()> {
-        self.view.clone().wait_for(|view| view.members.0 != since).await.ok().map(drop)
+        self.replica.view.clone().wait_for(|view| view.members.0 != since).await.ok().map(drop)
     }
 
     /// A member's address and host name. A member with a name may have moved without telling the cluster, so its connected address is preferred.
     pub(crate) fn locate(&self, id: NodeId) -> Option<(SocketAddr, Option<String>)> {
-        let member = *self.view.borrow().members.1.get(id)?;
+        let member = *self.replica.view.borrow().members.1.get(id)?;
         let name = self.names.of(member.store);
         Some((name.as_ref().and_then(|_| self.peers.reached(id)).unwrap_or(member.address), name))
     }
@@ -105,7 +110,7 @@ impl Changes {
     pub(crate) async fn follow_members(&self, peers: &Peers, changed: impl Fn(&Configuration)) {
         let addresses = async {
             loop {
-                let (version, members) = self.view.borrow().members.clone();
+                let (version, members) = self.replica.view.borrow().members.clone();
                 for (id, member) in members.iter().filter(|(id, _)| *id != self.id) {
                     point_to(peers, id, member.address);
                 }
@@ -131,7 +136,21 @@ impl Changes {
     }
 
     pub(crate) fn progress(&self) -> BTreeMap<NodeId, LogIndex> {
-        self.view.borrow().matched.clone()
+        self.replica.view.borrow().matched.clone()
+    }
+
+    /// Steers a replica of any group on this node.
+    pub(crate) fn steer<'a>(&'a self, replica: &'a LocalReplica, seats: Seats) -> Steering<'a> {
+        Steering { replica, seats, ask: Box::new(|nodes, depth| Box::pin(self.reports(nodes, depth))) }
+    }
+
+    /// The seats of the default group. The voter with the longest log is the best successor.
+    pub(super) fn seats(&self) -> Seats {
+        let (members, progress) = (self.members(), self.progress());
+        let mut successors = voters(&members);
+        successors.retain(|id| *id != self.id);
+        successors.sort_by_key(|id| Reverse(progress.get(id).copied()));
+        Seats { nodes: members.iter().map(|(id, _)| (id, id)).collect(), successors }
     }
 
     pub(crate) async fn add_learner(
@@ -165,7 +184,7 @@ impl Changes {
                     self.change(Change::ChangeAddress { id, store, address }).await?;
                 }
                 member => {
-                    self.confirm().await?;
+                    self.own().confirm().await?;
                     return member.map(drop).ok_or(OperationError::Removed(id));
                 }
             }
@@ -177,10 +196,14 @@ impl Changes {
         self.reach(&goal, Removal::Requested).await
     }
 
-    /// Like [`promote`](Self::promote), but takes the votes of the member's [predecessors](Self::predecessors), and removes those that no group needs.
+    /// Like [`promote`](Self::promote), but takes the votes of the member's [predecessors](Self::predecessors) and stand-ins, and removes the
+    /// predecessors that no group needs.
     pub(super) async fn promote_successor(&self, id: NodeId) -> Result<(), OperationError> {
+        let was_learner = !self.members().votes(id);
         let goal = |members: &_| {
-            find(members, id).and_then(|()| goal(members, &[id], &self.predecessors(members, id), None))
+            let mut others = self.predecessors(members, id);
+            others.extend(self.stand_ins(members, id).into_iter().filter(|_| was_learner));
+            find(members, id).and_then(|()| goal(members, &[id], &others, None))
         };
         self.reach(&goal, Removal::Automatic).await?;
         for old in self.predecessors(&self.members(), id) {
@@ -199,6 +222,15 @@ impl Changes {
         let mut found = self.names.predecessors(members, id);
         found.retain(|other| *other != self.id && self.peers.reached(*other).is_none());
         found
+    }
+
+    /// The later members that have replaced member `id`, and don't run. If that member does, its host has booted without its volume in between.
+    pub(crate) fn stand_ins(&self, members: &Configuration, id: NodeId) -> Vec<NodeId> {
+        let later = members
+            .iter()
+            .map(|(other, _)| other)
+            .filter(|it| *it > id && *it != self.id && self.peers.reached(*it).is_none());
+        later.filter(|it| self.names.predecessors(members, *it).contains(&id)).collect()
     }
 
     pub(crate) async fn remove(&self, id: NodeId, removal: Removal) -> Result<(), OperationError> {
@@ -235,7 +267,10 @@ impl Changes {
         if to == Some(self.id) && self.leader() == Some(self.id) {
             return Ok(());
         }
-        self.command(Command::Transfer(to)).await?;
+        match to {
+            Some(_) => self.own().transfer(to).await?,
+            None => self.own().resign().await?,
+        }
         // The status follows a moment later, unless this node has been elected again.
         let mut status = self.status.clone();
         drop(tokio::time::timeout(STATUS_DELAY, status.wait_for(|it| it.leader != Some(self.id))).await);
@@ -244,7 +279,7 @@ impl Changes {
 
     /// Waits for suggestions of the autopilot, and follows the first one that loses no group. `None` if the node has stopped.
     pub(crate) async fn follow_advice(&self) -> Option<Result<(), OperationError>> {
-        let advice = self.view.clone().wait_for(|view| !view.advice.is_empty()).await.ok()?.advice.clone();
+        let advice = self.advice.clone().wait_for(|advice| !advice.is_empty()).await.ok()?.clone();
         let mut followed = Ok(());
         for action in advice {
             followed = self.follow(action).await;
@@ -260,9 +295,9 @@ impl Changes {
             Action::Change(request) => {
                 let leaving = if let Change::RemoveLearner(id) = request.change { Some(id) } else { None };
                 let _permit = self.permit(leaving, Removal::Automatic).await?;
-                self.command(Command::Change(request)).await
+                self.own().take(request.based_on, Step::Change(request.change)).await
             }
-            Action::TransferLeadership(to) => self.command(Command::Transfer(Some(to))).await,
+            Action::TransferLeadership(to) => self.own().transfer(Some(to)).await,
         }
     }
 
@@ -277,96 +312,31 @@ impl Changes {
         guard.upgrade().ok_or(OperationError::Stopped)?.permit(node, removal).await.map(Some)
     }
 
-    /// Fails unless the voters that answer right now form a quorum of `goal`. The protocol considers a voter alive until two election timeouts
-    /// after its last message. If another voter were removed that soon after a crash, the rest might have no quorum, and no further change could
-    /// repair that.
-    async fn require_running_quorum(&self, goal: &Configuration) -> Result<(), OperationError> {
-        let Some(guard) = self.guard.get() else { return Ok(()) };
-        let running = guard.upgrade().ok_or(OperationError::Stopped)?.running(goal).await;
-        let slots = running.iter().filter_map(|id| goal.ids().slot(*id)).fold(NodeSet::EMPTY, NodeSet::with);
-        if goal.quorum().verdict(Phase::Two, slots, NodeSet::EMPTY) == Verdict::Won {
-            return Ok(());
-        }
-        let silent = goal.iter().map(|(id, _)| id).find(|id| goal.votes(*id) && !running.contains(id));
-        Err(silent.map_or(ChangeError::NoLiveQuorum, ChangeError::DeadVoterStays).into())
-    }
-
     fn leader(&self) -> Option<NodeId> {
         self.status.borrow().leader
     }
 
     /// Makes one change after another until this goal is reached.
-    fn reach<'a>(
-        &'a self,
-        goal: &'a Goal<'a>,
-        removal: Removal,
-    ) -> BoxFuture<'a, Result<(), OperationError>> {
+    fn reach<'a>(&'a self, goal: &'a Aim<'a>, removal: Removal) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
             loop {
-                // Only the leader plans changes, because other nodes may not know the current members.
-                let leader = self.leader();
-                if leader != Some(self.id) {
-                    return Err(OperationError::NotLeader { leader });
-                }
-                let (based_on, members) = self.view.borrow().members.clone();
-                if members.is_joint() {
-                    return Err(ChangeError::StillJoint.into());
-                }
-                let goal = goal(&members)?;
-                let change = match plan(&members, &goal)?.into_iter().next() {
-                    None => return self.confirm().await,
-                    Some(Change::SetVoters { voters, .. }) => {
-                        Change::SetVoters { voters, leaves_itself: true }
-                    }
-                    Some(step) => step,
-                };
+                let (steering, mut leaving) = (self.own(), None);
+                let aim = |members: &_| goal(members).inspect(|it| leaving = it.removed.first().copied());
+                let Plan { based_on, members, step } = steering.plan(aim)?;
+                let Some(step) = step else { return steering.confirm().await };
                 // Ask for permission before each step, not only the last, so that a node whose removal is refused keeps its vote.
-                let leaving = members.iter().map(|(id, _)| id).find(|id| goal.get(*id).is_none());
-                let _permit = self.permit(leaving, removal).await?;
-                if leaving.is_some_and(|id| members.votes(id)) {
-                    self.require_running_quorum(&goal).await?;
-                }
-                self.request(Request { based_on, change }).await?;
+                let _permit = self.permit(leaving.filter(|id| members.get(*id).is_some()), removal).await?;
+                steering.take(based_on, step).await?;
             }
         })
     }
 
     async fn change(&self, change: Change) -> Result<(), OperationError> {
-        self.request(Request { based_on: self.version(), change }).await
+        self.own().take(self.version(), Step::Change(change)).await
     }
 
-    async fn request(&self, request: Request) -> Result<(), OperationError> {
-        match self.command(Command::Change(request)).await {
-            Err(OperationError::Refused(ChangeError::LeaderLosesVote)) => {
-                self.transfer(None).await?;
-                Err(OperationError::NotLeader { leader: self.leader().filter(|id| *id != self.id) })
-            }
-            other => other,
-        }
-    }
-
-    /// Confirms that nothing is left to do, by submitting a change that a leader refuses as a no-op. This node's own view may be outdated or
-    /// uncommitted.
-    async fn confirm(&self) -> Result<(), OperationError> {
-        match self
-            .command(Command::Change(Request { based_on: self.version(), change: Change::LeaveJoint }))
-            .await
-        {
-            Err(OperationError::Refused(ChangeError::NotJoint)) => Ok(()),
-            other => other,
-        }
-    }
-
-    async fn command(&self, command: Command<Request>) -> Result<(), OperationError> {
-        match self.control.command(command).await {
-            Ok(News::Refused(reason)) => Err(reason.into()),
-            Ok(_) => Ok(()),
-            Err(CommandError::Refused(Refusal::NotLeader { leader })) => {
-                Err(OperationError::NotLeader { leader })
-            }
-            Err(CommandError::Refused(_)) => Err(OperationError::Busy),
-            Err(_) => Err(OperationError::Stopped),
-        }
+    fn own(&self) -> Steering<'_> {
+        self.steer(&self.replica, self.seats())
     }
 }
 
@@ -378,18 +348,24 @@ fn find(members: &Configuration, id: NodeId) -> Result<(), OperationError> {
     }
 }
 
-/// The configuration in which `voters` are promoted, `learners` are demoted, and `gone` is removed.
+/// The goal that `voters` are promoted, `learners` are demoted, and `gone` is removed. Fails unless that leaves a valid configuration.
 fn goal(
     members: &Configuration,
     voters: &[NodeId],
     learners: &[NodeId],
     gone: Option<NodeId>,
-) -> Result<Configuration, OperationError> {
+) -> Result<Goal, OperationError> {
     let stay = members.iter().filter(|(id, _)| gone != Some(*id));
     let next = stay.map(|(id, member)| match (voters.contains(&id), learners.contains(&id)) {
         (true, _) => (id, Member::voter(member.store, member.address)),
         (_, true) => (id, Member::learner(member.store, member.address)),
         _ => (id, *member),
     });
-    Configuration::new(next).map_err(|error| ChangeError::from(error).into())
+    Configuration::new(next).map_err(ChangeError::from)?;
+    Ok(Goal {
+        added: Vec::new(),
+        voters: voters.to_vec(),
+        learners: learners.to_vec(),
+        removed: Vec::from_iter(gone),
+    })
 }

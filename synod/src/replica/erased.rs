@@ -218,6 +218,7 @@ pub(crate) struct AppType {
     /// The application's version and command variants, which the node announces to its peers.
     pub(crate) version: fn() -> AppVersion,
     pub(crate) uses_time: bool,
+    pub(crate) files: &'static [&'static str],
     /// Whether it has [settings](super::settings), and [detached queries](super::queries).
     pub(crate) is_sql: bool,
 }
@@ -233,6 +234,7 @@ impl AppType {
             frees_space: Replica::<A>::frees_space,
             version: || AppVersion { version: A::VERSION, variants: Variants::of::<A::Command>() },
             uses_time: A::USES_TIME,
+            files: A::FILES,
             is_sql: A::IS_SQL_APP,
         }
     }

@@ -1,5 +1,7 @@
 //! One running instance of a protocol with its service, and its responses to requests.
 
+pub(super) mod claims;
+
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -7,13 +9,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use synod_membership::configuration::{Configuration, Member, StoreId};
+use synod_membership::configuration::{ChangeError, Configuration, Member, StoreId};
 use synod_node::{Consistency, Handle, Status};
 use synod_transport::ids::{Incarnation, NodeId};
 use tokio::sync::watch;
 
 use super::changes::{Changes, Removal};
 use super::erased::AnyService;
+use super::health::LocalHealth;
 use super::queries::QueryPlaces;
 use super::requests::Serve;
 use super::space::Space;
@@ -21,10 +24,10 @@ use super::upkeep::shrinking::Shrinker;
 use super::versions::Versions;
 use crate::base::error::OperationError;
 use crate::base::message::SnapshotReport;
+use crate::base::message::health::{Cause, DEFAULT_GROUP, NodeHealth};
 use crate::base::message::program::{Candidacy, NodeDetails};
 use crate::net::rpc::{
-    Beacon, Description, InitialCluster, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage,
-    Target,
+    Description, InitialCluster, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target,
 };
 use crate::storage::record::NodeIdentity;
 
@@ -51,16 +54,18 @@ pub(crate) struct DefaultReplica {
     pub(crate) other_failure: watch::Sender<Option<String>>,
     /// Set if the cluster was bootstrapped from a list of peers.
     pub(crate) initial_cluster: Option<InitialCluster>,
-    #[cfg(feature = "process")]
     pub(crate) security: crate::net::security::Security,
     pub(crate) space: Space,
     pub(crate) queries: QueryPlaces,
-    pub(crate) shrinker: Arc<Shrinker>,
+    pub(crate) shrinker: Shrinker,
     pub(crate) versions: Versions,
     /// Set when another group has written to this node's disk. That advances the node's progress, so that peers recognise an earlier disk image as old.
     pub(crate) other_writes: Arc<AtomicBool>,
-    /// The latest beacon that this node has received.
-    pub(super) beacon: watch::Sender<Option<Box<Beacon>>>,
+    /// Since when the cluster has had leaders, in microseconds since 1970.
+    pub(super) serving_since: watch::Sender<Option<u64>>,
+    /// The peers that this node was given for `bootstrap`.
+    pub(super) list: Vec<String>,
+    pub(super) defeat: watch::Sender<Option<claims::Defeat>>,
     /// Why the node was told to stop.
     pub(crate) reason: Arc<OnceLock<String>>,
 }
@@ -159,7 +164,11 @@ impl DefaultReplica {
     /// The node's details. They include snapshot failures of the default group only.
     pub(crate) fn details(&self) -> NodeDetails {
         let failure = self.status.borrow().snapshot_failure.clone();
+        let health = self.changes.health.get();
+        let (own, has_failure) = (health.of(DEFAULT_GROUP), self.other_failure.borrow().is_some());
         NodeDetails {
+            problems: health.causes.iter().map(ToString::to_string).collect(),
+            is_unhealthy: own.store.or(own.restart).is_some() || !health.stalled.is_empty() || has_failure,
             id: self.identity.id.get(),
             versions: self.versions.list(&self.changes),
             stall: self.stall().or_else(|| self.other_failure.borrow().clone()),
@@ -176,7 +185,8 @@ impl DefaultReplica {
             return None;
         }
         let is_ready = *self.is_joined.borrow() && self.unready.borrow().is_none();
-        let is_impaired = self.stall().is_some() || self.space.is_full(self.store.0);
+        let health = self.changes.health.get();
+        let is_impaired = !health.of(DEFAULT_GROUP).can_lead() || !health.stalled.is_empty();
         let status = self.status.borrow();
         Some(Candidacy {
             priority: priorities.own,
@@ -195,7 +205,7 @@ impl DefaultReplica {
     /// Takes a snapshot of the default group only, if this node has the id `node`.
     pub(crate) async fn snapshot(&self, node: u64) -> Result<SnapshotReport, Response> {
         self.require_id(node)?;
-        let taken = self.shrinker.shrink().await;
+        let taken = self.shrinker.shrink(&self.changes.replica).await;
         let taken =
             taken.map_err(|why| Response::Refused(format!("the default group took no snapshot: {why}")))?;
         Ok(SnapshotReport { index: taken.at.index.get(), bytes: taken.len, ..SnapshotReport::default() })
@@ -212,7 +222,13 @@ impl DefaultReplica {
         Response::Overview(Overview { leader, committed, members: members.iter().map(member).collect() })
     }
 
-    fn describe(&self, caller: u64, name: Option<String>) -> Response {
+    /// The [stand-in](Changes::stand_ins) that has taken this node's vote. A node that still votes only shares its name or an old address.
+    pub(crate) fn voting_stand_in(&self, members: &Configuration) -> Option<NodeId> {
+        let id = Some(self.identity.id).filter(|id| self.asks_for_vote && !members.votes(*id))?;
+        self.changes.stand_ins(members, id).into_iter().find(|it| members.votes(*it))
+    }
+
+    fn describe(&self, caller: u64, name: Option<String>, health: NodeHealth) -> Response {
         let names = &self.changes.names;
         names.learn(caller, [(caller, name)].into(), &self.members());
         self.versions.met(&self.members(), caller);
@@ -231,8 +247,10 @@ impl DefaultReplica {
             names,
             time: self.changes.clock.own_micros(),
             stage,
-            is_full: self.space.is_full(self.store.0),
-            is_stalled: self.stall().is_some(),
+            is_full: health.causes.contains(&Cause::DiskFull),
+            is_stalled: !health.stalled.is_empty(),
+            health: Some(health),
+            serving_since: *self.serving_since.borrow(),
             contender: None,
             program: self.versions.own(),
             candidacy: self.candidacy(),
@@ -273,6 +291,10 @@ impl DefaultReplica {
         };
         result.unwrap_or_else(|error| match error {
             OperationError::NotLeader { leader } => self.redirect(leader),
+            // The protocol advises to demote that voter, which no client can ask for.
+            OperationError::Refused(ChangeError::DeadVoterStays(id)) => Response::NotDone(format!(
+                "node {id} does not answer; start that voter, or remove it first with `members remove {id}`"
+            )),
             OperationError::Removed(_) => Response::Removed(error.to_string()),
             error if error.is_temporary() || error == OperationError::Stopped => {
                 Response::NotDone(error.to_string())
@@ -285,6 +307,10 @@ impl DefaultReplica {
 impl Serve for DefaultReplica {
     fn handle(&self) -> &Handle<AnyService> {
         &self.handle
+    }
+
+    fn health(&self) -> &LocalHealth {
+        &self.changes.health
     }
 
     fn redirect(&self, leader: Option<NodeId>) -> Response {
@@ -309,9 +335,14 @@ impl Rpc for DefaultReplica {
                 Box::pin(self.snapshot(node)).await.map_or_else(|it| it, Response::cbor)
             }
             Request::Replica(request) => Box::pin(self.answer_sibling(request, None)).await,
-            Request::Describe { store, name, .. } => self.describe(store, name),
-            Request::Beacon(beacon) => {
-                self.beacon.send_replace(Some(beacon));
+            Request::Describe { store, name, .. } => self.describe(store, name, self.changes.health.get()),
+            Request::Checkup { committed } => {
+                self.describe(0, None, Box::pin(self.changes.health.check_up(committed)).await)
+            }
+            Request::Beacon(beacon) => self.answer_beacon(&beacon),
+            Request::Contest(claim) => Box::pin(self.answer_contest(*claim)).await,
+            Request::Yield(rivals) => {
+                self.yield_to(rivals, false);
                 Response::Done(Bytes::new())
             }
             Request::Overview => self.require_leader().map_or_else(|redirect| redirect, |_| self.overview()),

@@ -1,4 +1,4 @@
-//! Puts a protocol, its stores and an endpoint together, and takes them apart again when the protocol has stopped.
+//! Starts the default group's replica on a node's endpoint, and releases everything when that replica has stopped.
 
 use std::mem::take;
 use std::net::SocketAddr;
@@ -8,75 +8,54 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synod_membership::autopilot::Action;
 use synod_membership::configuration::{History, Member, StoreId};
-use synod_node::Service as _;
-use synod_tcp::{Network, TcpError, TcpOptions, TcpTransport};
-use synod_transport::host::Host;
-use synod_transport::ids::{ClusterId, Incarnation, NodeId};
+use synod_tcp::{Network, Peers, TcpError, TcpOptions, TcpTransport};
+use synod_transport::ids::{ClusterId, Incarnation};
 
-use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
-use synod_transport::store::LogSummary;
+use synod_transport::replication::{Config, RestoreError};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::address_book::AddressBook;
+use super::assembly::{Attachment, Blueprint, Common, Engine};
 use super::autopilot::Autopilot;
 use super::changes::Changes;
 use super::clock::Clock;
-use super::connected::Connected;
 use super::erased::AnyService;
 use super::group::DefaultReplica;
+use super::health::LocalHealth;
 use super::lifecycle::Lifecycle;
-use super::metrics::{self, meter::ProtocolMeter};
+use super::metrics;
 use super::names::Names;
 use super::priorities::Priorities;
 use super::queries::QueryPlaces;
+use super::reports::Poller;
 use super::space::Space;
 use super::trace_file::ToFile;
 use super::upkeep::Upkeep;
-use super::upkeep::compaction::{Maintained, Stored};
-use super::upkeep::garbage::Policy;
-use super::upkeep::shrinking::Shrinker;
+use super::upkeep::compaction::LocalReplica;
+use super::upkeep::shrinking::{LogFiles, Shrinker};
 use super::versions::Versions;
-use super::{beacon, checkpoint, handover, introduction, peers, probe, trace_file};
+use super::{beacon, checkpoint, introduction, peers, preference, probe, rivalry, trace_file};
 use crate::address::{is_same_family, resolve_all};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
+use crate::base::message::health::DEFAULT_GROUP;
 use crate::base::options::{NodeOptions, leader};
-use crate::base::protocol::{Protocol, ProtocolTag};
 use crate::base::retry::Retry;
 use crate::net::endpoint::{Channel, Endpoint, Ports};
 use crate::net::rpc::{InitialCluster, Router};
 use crate::net::security::Security;
 use crate::storage::copies::Lineage;
 use crate::storage::directory::{Directory, Parts};
-use crate::storage::meter::LogMeter;
+use crate::storage::meter::MeteredLog;
 use crate::storage::owner::Origin;
-use crate::storage::record::{HostNames, NodeIdentity, NodeRecord, SharedRecord};
+use crate::storage::record::{HostNames, NodeIdentity, SharedRecord};
 use crate::storage::{Monitor, Threads};
 
 /// How long a node waits for its own name to appear. An orchestrator may publish it only once the process runs.
 const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A protocol, whatever its type.
-#[derive(Clone, Copy)]
-pub(crate) struct Engine {
-    pub(crate) tag: ProtocolTag,
-    drive: fn(&BoundNode, Setup) -> Result<Assembled, RestoreError>,
-}
-
-impl Engine {
-    pub(crate) fn new<L: ReplicatedLog<History> + Send + 'static>(name: &str) -> Self {
-        Self { tag: ProtocolTag::named(name), drive: BoundNode::drive::<L> }
-    }
-
-    pub(crate) fn of(protocol: Protocol) -> Self {
-        match protocol {
-            Protocol::Raft => Self::new::<synod_raft::Raft<History>>("raft"),
-            #[cfg(feature = "paxos")]
-            Protocol::Paxos => Self::new::<synod_paxos::log::MultiPaxos<History>>("paxos"),
-        }
-    }
-}
 
 /// A node that listens, and is about to run.
 pub(crate) struct BoundNode {
@@ -105,6 +84,7 @@ pub(crate) struct StartedReplica {
     pub(crate) ports: Ports,
     pub(crate) tcp: TcpOptions,
     pub(crate) upkeep: Arc<Upkeep>,
+    pub(crate) engine: Engine,
     pub(crate) options: NodeOptions,
     pub(crate) environment: Environment,
 }
@@ -215,50 +195,41 @@ impl BoundNode {
         let tcp = self.tcp_options(identity, (store, incarnation), &lineage);
         let network =
             TcpTransport::bind_on(self.endpoint.ports().channel(Channel::Consensus), tcp.clone()).await?;
-        Ok((self.engine.drive)(
-            self,
-            Setup { identity, parts, names, initial_cluster, tcp, network, service, trace },
-        )?)
+        Ok(self.drive(Setup { identity, parts, names, initial_cluster, tcp, network, service, trace })?)
     }
 
-    fn drive<L: ReplicatedLog<History> + Send + 'static>(
-        &self,
-        setup: Setup,
-    ) -> Result<Assembled, RestoreError> {
+    fn drive(&self, setup: Setup) -> Result<Assembled, RestoreError> {
         let Setup { identity, parts, names, initial_cluster, tcp, network, service, trace } = setup;
         let Parts { mut log, mut snapshots, summary, record, monitor, is_unused } = parts;
         let (options, store, incarnation) = (&self.options, record.store(), record.identity.incarnation);
-        let id = identity.id;
-        let protocol = self.protocol::<L>(id, &record, &summary)?;
-        let (labels, directory) =
-            (metrics::labels(identity), record.sentinel.as_deref().and_then(Path::parent));
-        log.holds_time = self.environment.is_simulated();
-        log.meter = Some(Box::new(LogMeter::new(labels.clone(), directory)));
-        (snapshots.labels, snapshots.max_bytes) = (labels.clone(), options.max_snapshot_bytes);
-        let stored =
-            Stored::new(0, (&mut log, &mut snapshots), options.consensus.keep_entries, Arc::default());
+        let (id, peers, (advisor, advice)) = (identity.id, network.peers(), watch::channel(Vec::new()));
+        let common = self.common(identity, record.sentinel.as_deref().and_then(Path::parent));
+        snapshots.max_bytes = options.max_snapshot_bytes;
         let threads = take(&mut log.threads.0).into_iter().chain(take(&mut snapshots.threads.0)).collect();
-
-        let (peers, autopilot) = (network.peers(), options.autopilot.map(Autopilot::new));
-        let meter = ProtocolMeter::new(labels);
-        let (machine, view) = Connected::new(protocol, peers.clone(), autopilot, meter, Arc::clone(&stored));
-        let mut host = Host::new(machine, log, service.applied());
-        if let Some(trace) = trace {
-            host.record_to(Box::new(trace));
-        }
-        let (handle, driver) = synod_node::start(host, network, service, options.driver);
-        let clock = Clock::new(self.environment.clone());
-        let driver = driver.with_snapshots(snapshots).with_checked_clock(clock.reader());
-        let driver = if self.environment.is_simulated() { driver.without_threads() } else { driver };
-
-        let (control, names) = (Arc::new(driver.control()), Names::new(store, self.name.clone(), names));
-        let (status, guard, priorities) = (handle.watch(), OnceLock::new(), self.priorities(identity));
-        let (reason, policy) = (Arc::clone(&stored.reason), Policy::new(&options.driver, &options.consensus));
-        let replica = Maintained { handle: handle.clone(), stored };
+        let blueprint = Blueprint {
+            group: DEFAULT_GROUP,
+            config: Config { id, seed: store.0 ^ incarnation.get(), ..options.consensus.clone() },
+            history: History::joining(id, Member::learner(store, self.address)),
+            observer: Box::new(AddressBook::new(
+                id,
+                peers.clone(),
+                options.autopilot.map(Autopilot::new),
+                advisor,
+            )),
+            summary,
+            log,
+            snapshots,
+            service,
+            trace,
+        };
+        let (replica, driver) =
+            (self.engine.assemble)(&common, blueprint, Attachment::Own(Box::new(network)))?;
+        let names = Names::new(store, self.name.clone(), names);
         let group = DefaultReplica {
-            changes: Changes { id, control, view, status, peers, names, priorities, clock, guard },
-            status: handle.watch(),
-            handle,
+            status: replica.handle.watch(),
+            handle: replica.handle.clone(),
+            reason: Arc::clone(&replica.stored.reason),
+            changes: self.changes(identity, (replica, advice), (peers, names), common),
             identity,
             incarnation,
             store,
@@ -270,40 +241,58 @@ impl BoundNode {
             other_stall: watch::Sender::new(None),
             other_failure: watch::Sender::new(None),
             initial_cluster,
-            #[cfg(feature = "process")]
+            list: self.list.clone(),
             security: Security::of(options),
             space: Space::default(),
             queries: QueryPlaces::new(self.environment.clone()),
-            shrinker: Shrinker::new(replica, monitor.clone(), policy, self.environment.clone()),
+            shrinker: Shrinker::new(LogFiles::Own(monitor.clone()), options, self.environment.clone()),
             versions: Versions::default(),
             other_writes: Arc::default(),
-            reason,
-            beacon: watch::Sender::new(None),
+            serving_since: watch::Sender::new(None),
+            defeat: watch::Sender::new(None),
         };
         // The driver logs errors, and the status names them.
-        let driver = Box::pin(async move { drop(driver.run().await) });
+        let driver = Box::pin(async move { drop(driver.await) });
         let record = SharedRecord::new(record, self.environment.clone());
         Ok(Assembled { group, driver, threads, record, is_unused, tcp, monitor })
     }
 
-    /// Restores the protocol, with a seed that no other start of any node has.
-    fn protocol<L: ReplicatedLog<History>>(
+    fn common(&self, identity: NodeIdentity, directory: Option<&Path>) -> Common {
+        Common {
+            driver: self.options.driver,
+            workers: None,
+            metered: MeteredLog::new(metrics::labels(identity), directory),
+            alarm: Arc::default(),
+            clock: Clock::new(self.environment.clone()),
+            environment: self.environment.clone(),
+        }
+    }
+
+    fn changes(
         &self,
-        id: NodeId,
-        record: &NodeRecord,
-        summary: &LogSummary,
-    ) -> Result<L, RestoreError> {
-        let (store, incarnation) = (record.store(), record.identity.incarnation);
-        let config = Config {
-            id,
-            auto_campaign: true,
-            seed: store.0 ^ incarnation.get(),
-            ..self.options.consensus.clone()
-        };
-        let mut protocol =
-            L::restore(config, History::joining(id, Member::learner(store, self.address)), summary)?;
-        protocol.trust_seed();
-        Ok(protocol)
+        identity: NodeIdentity,
+        (replica, advice): (LocalReplica, watch::Receiver<Vec<Action>>),
+        (peers, names): (Peers, Names),
+        common: Common,
+    ) -> Changes {
+        let (status, election_timeout) = (replica.handle.watch(), self.options.consensus.election_timeout);
+        let health = LocalHealth::new(status.clone(), election_timeout);
+        health.watch_log(common.metered);
+        let router =
+            Router::new(Arc::clone(&self.endpoint.ports().network), Vec::new(), Some(identity.cluster));
+        Changes {
+            id: identity.id,
+            replica,
+            advice,
+            health,
+            poller: Poller::new(router, election_timeout),
+            status,
+            peers,
+            names,
+            priorities: self.priorities(identity),
+            clock: common.clock,
+            guard: OnceLock::new(),
+        }
     }
 
     fn priorities(&self, identity: NodeIdentity) -> Priorities {
@@ -340,7 +329,7 @@ impl BoundNode {
 
     /// Starts the one task that outlives all others of the node.
     fn supervise(self, assembled: Assembled) -> StartedReplica {
-        let Self { endpoint, list, options, environment, .. } = self;
+        let Self { endpoint, engine, options, environment, .. } = self;
         let Assembled { group, driver, threads, record, is_unused, tcp, monitor } = assembled;
         let (lifecycle, supervisor) = Lifecycle::new();
         let (failed, ended) = (CancellationToken::new(), CancellationToken::new());
@@ -365,8 +354,11 @@ impl BoundNode {
         lifecycle.spawn(metrics::sample(Arc::clone(&group)));
         lifecycle.spawn(probe::log_leaders(Arc::clone(&group)));
         lifecycle.spawn(probe::watch_peers(Arc::clone(&group)));
-        lifecycle.spawn(beacon::send(Arc::clone(&group), Arc::clone(&endpoint.ports().network), list));
-        lifecycle.spawn(beacon::stop_if_second(Arc::clone(&group), record.clone()));
+        lifecycle.spawn(beacon::send(
+            Arc::clone(&group),
+            Arc::clone(&endpoint.ports().network),
+            options.join_only,
+        ));
         let upkeep = Upkeep::new(Arc::clone(&group), monitor, options.disk, environment.clone());
         let started = StartedReplica {
             group,
@@ -376,11 +368,18 @@ impl BoundNode {
             ports: endpoint.ports().clone(),
             tcp,
             upkeep,
+            engine,
             options,
             environment: environment.clone(),
         };
-        started.upkeep.spawn(&started.lifecycle, started.router(Vec::new()));
+        started.upkeep.spawn(&started.lifecycle, record.clone());
         started.follow_preference();
+        started.lifecycle.spawn(rivalry::run(
+            Arc::clone(&started.group),
+            started.router(Vec::new()),
+            Arc::clone(&endpoint.ports().network),
+            record.clone(),
+        ));
         let (driver, checkpoint) = (tokio::spawn(driver), tokio::spawn(checkpoint));
         let supervise: BoxFuture<'static, ()> = Box::pin(async move {
             for task in [driver, checkpoint] {
@@ -409,7 +408,7 @@ impl StartedReplica {
 
     fn follow_preference(&self) {
         let has_lists = !self.options.leader_nodes.is_empty() || !self.options.leader_zones.is_empty();
-        self.lifecycle.spawn(handover::run(Arc::clone(&self.group), self.router(Vec::new()), has_lists));
+        self.lifecycle.spawn(preference::run(Arc::clone(&self.group), self.router(Vec::new()), has_lists));
     }
 }
 

@@ -1,7 +1,7 @@
 //! The tasks and the open requests of a node, and the order in which they end:
 //!
 //! 1. [`Lifecycle::drain`] refuses new requests, and waits for the open ones.
-//! 2. The leaderships are transferred; [`Lifecycle::hand_over`] does that for the groups other than the default one.
+//! 2. [`Lifecycle::hand_over`] transfers the leaderships.
 //! 3. The protocol stops. A node that fails begins here.
 //! 4. [`Supervisor::shut_down`] lets the last responses leave.
 //! 5. The port and the data directory are released, and [`Lifecycle::stopped`] returns.
@@ -14,6 +14,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
+
+use crate::net::rpc::Stopping;
 
 /// How long a node that stops waits for open requests. Without a quorum, they would never end.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -129,8 +131,8 @@ impl Gate {
     }
 
     /// Admits a request, which counts as open until the result is dropped. Fails if the node is stopping.
-    pub(crate) fn enter(&self) -> Result<Arc<DropGuard>, String> {
+    pub(crate) fn enter(&self) -> Result<Arc<DropGuard>, Stopping> {
         let pass = self.pass.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        pass.ok_or_else(|| "the node is stopping, or has stopped".to_owned())
+        pass.ok_or(Stopping)
     }
 }

@@ -14,9 +14,10 @@ use synod_transport::ids::{LogIndex, NodeId};
 use tokio::time::sleep;
 
 use super::group::DefaultReplica;
+use crate::base::message::health::Cause;
 use crate::base::metrics::{
-    APPLIED_INDEX, COMMIT_INDEX, DIVERGED, FOLLOWER_LAG, HAS_LEADER, IS_LEADER, LEADER_CHANGES, REBUILDS,
-    SNAPSHOT_BYTES, SNAPSHOTS, SNAPSHOTS_FAILING, STALLED, TERM, describe,
+    APPLIED_INDEX, COMMIT_INDEX, DIVERGED, FOLLOWER_LAG, HAS_LEADER, IS_LEADER, LEADER_CHANGES, PROBLEM,
+    REBUILDS, SNAPSHOT_BYTES, SNAPSHOTS, SNAPSHOTS_FAILING, STALLED, TERM, describe,
 };
 use crate::storage::record::NodeIdentity;
 
@@ -68,12 +69,14 @@ struct Gauges {
 
 impl Gauges {
     fn set(&mut self, group: &DefaultReplica) {
+        let health = group.changes.health.get();
+        self.set_problems(|cause| f64::from(health.causes.contains(cause)));
         let status = group.status.borrow().clone();
         let is_leader = DefaultReplica::leading_term(&status).is_some();
         for (name, value) in [
             (HAS_LEADER, f64::from(status.leader.is_some() && !status.stopped)),
             (IS_LEADER, f64::from(is_leader)),
-            (STALLED, f64::from(group.stall().is_some())),
+            (STALLED, f64::from(!health.stalled.is_empty())),
             (TERM, status.term.get() as f64),
             (COMMIT_INDEX, status.commit_index.get() as f64),
             (APPLIED_INDEX, status.applied_index.get() as f64),
@@ -87,6 +90,13 @@ impl Gauges {
         let mut lag = if is_leader { lag(&group.changes.progress()) } else { BTreeMap::new() };
         lag.remove(&status.id);
         self.set_lag(&lag);
+    }
+
+    fn set_problems(&self, value: impl Fn(&Cause) -> f64) {
+        for (cause, label) in &Cause::LABELS {
+            gauge!(PROBLEM, [self.labels.as_slice(), &[Label::new("cause", *label)]].concat())
+                .set(value(cause));
+        }
     }
 
     fn set_lag(&mut self, lag: &BTreeMap<NodeId, u64>) {
@@ -103,6 +113,7 @@ impl Gauges {
 impl Drop for Gauges {
     fn drop(&mut self) {
         self.set_lag(&BTreeMap::new());
+        self.set_problems(|_| f64::NAN);
         for name in [HAS_LEADER, IS_LEADER] {
             gauge!(name, self.labels.clone()).set(0);
         }

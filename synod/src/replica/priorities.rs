@@ -1,4 +1,4 @@
-//! Which nodes are preferred as leaders. All groups on a node share this knowledge, and [`super::handover`] keeps it up to date.
+//! Which nodes are preferred as leaders. All groups on a node share this knowledge, and [`super::preference`] keeps it up to date.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};

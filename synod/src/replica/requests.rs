@@ -9,6 +9,7 @@ use synod_service::{Diverged, WatchError};
 use synod_transport::ids::NodeId;
 
 use super::erased::{AnyService, AppType};
+use super::health::LocalHealth;
 use super::queries::QueryPlaces;
 use crate::base::message::ReplicaRequest;
 use crate::net::rpc::Response;
@@ -21,6 +22,8 @@ pub(crate) const CUT_OFF_TIMEOUTS: u32 = 4;
 /// A running replica.
 pub(crate) trait Serve: Sync {
     fn handle(&self) -> &Handle<AnyService>;
+
+    fn health(&self) -> &LocalHealth;
 
     /// The response that sends a client to this member, or says that there is no leader.
     fn redirect(&self, leader: Option<NodeId>) -> Response;
@@ -53,7 +56,8 @@ pub(crate) trait Serve: Sync {
         query: Bytes,
         beside: Option<(AppType, &QueryPlaces)>,
     ) -> Response {
-        if is_for_leader(&query) {
+        // A follower whose disk hangs would never reach the index of the read.
+        if is_for_leader(&query) || consistency != Consistency::Stale && self.health().is_hanging() {
             let status = self.handle().status();
             if status.leader != Some(status.id) {
                 return self.redirect(status.leader);
@@ -104,9 +108,6 @@ pub(crate) trait Serve: Sync {
     /// Answers another replica of the same group. Only an application has `digests`.
     async fn answer_sibling(&self, request: ReplicaRequest, digests: Option<&Digests>) -> Response {
         match (request, digests) {
-            (ReplicaRequest::Applies, _) => {
-                self.handle().status().stalled.map_or(Response::Done(Bytes::new()), Response::NotDone)
-            }
             (_, None) => Response::Unsupported("this node runs a bare `Service`".to_owned()),
             (ReplicaRequest::Checksum { index }, Some(digests)) => {
                 let missing = || Response::NotDone(format!("there is no checksum for entry {index}"));

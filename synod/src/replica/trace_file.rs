@@ -1,8 +1,8 @@
 //! Writes the trace of a node to a file with little delay.
 
 use std::fs::File;
-use std::io::{self, BufWriter, Read as _, Write};
-use std::path::Path;
+use std::io::{self, BufWriter, LineWriter, Read as _, Write};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use synod_transport::ids::Incarnation;
@@ -14,14 +14,37 @@ const MAX_DELAY: Duration = Duration::from_millis(100);
 
 /// Creates a recorder that writes JSON lines to a new file that only its owner can access, or replaces an earlier trace.
 pub(crate) fn create(path: &Path, incarnation: Incarnation) -> io::Result<ToFile> {
+    let out = TraceFile { out: BufWriter::new(replace(path)?), flushed: Instant::now() };
+    Ok(ToFile { out: Ndjson::new(Box::new(out)), incarnation, begun: false })
+}
+
+/// The same for a member of another group, in a directory next to the node's trace. `None` if that is a pipe or a device.
+pub(crate) fn create_for_group(
+    node: &Path,
+    (group, member): (u64, u16),
+    incarnation: Incarnation,
+) -> io::Result<Option<ToFile>> {
+    if !node.symlink_metadata()?.is_file() {
+        return Ok(None);
+    }
+    let directory = node.with_extension("groups");
+    std::fs::create_dir_all(&directory)?;
+    let path = directory.join(format!("group-{group}-{member}.ndjson"));
+    replace(&path)?;
+    Ok(Some(ToFile {
+        out: Ndjson::new(Box::new(LineWriter::new(Reopened(path)))),
+        incarnation,
+        begun: false,
+    }))
+}
+
+fn replace(path: &Path) -> io::Result<File> {
     // Pipes and devices have no content to lose.
     if path.metadata().is_ok_and(|found| found.is_file() && found.len() > 0) && !is_trace(path)? {
         let message = "the file exists and is not the trace of a node; move it away, or choose another name";
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, message));
     }
-    let file = private::open_options().write(true).create(true).truncate(true).open(path)?;
-    let out = TraceFile { out: BufWriter::new(file), flushed: Instant::now() };
-    Ok(ToFile { out: Ndjson::new(out), incarnation, begun: false })
+    private::open_options().write(true).create(true).truncate(true).open(path)
 }
 
 /// Whether a file begins as [`ToFile`] does, in any release.
@@ -32,9 +55,8 @@ fn is_trace(path: &Path) -> io::Result<bool> {
 
 /// Begins with a line that contains the incarnation and the wall-clock time. Each process has its own monotonic clock, so
 /// only the wall-clock time relates the files of several processes.
-#[derive(Debug)]
-pub(super) struct ToFile {
-    out: Ndjson<TraceFile>,
+pub(crate) struct ToFile {
+    out: Ndjson<Box<dyn Write + Send>>,
     incarnation: Incarnation,
     begun: bool,
 }
@@ -72,6 +94,23 @@ impl Write for TraceFile {
     fn flush(&mut self) -> io::Result<()> {
         self.flushed = Instant::now();
         self.out.flush().inspect_err(log_error)
+    }
+}
+
+/// Opens its file for each write, because a node may have more groups than file descriptors.
+struct Reopened(PathBuf);
+
+impl Write for Reopened {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        File::options()
+            .append(true)
+            .open(&self.0)
+            .and_then(|mut file| file.write(bytes))
+            .inspect_err(log_error)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -4,26 +4,32 @@ pub(crate) mod compaction;
 mod damage;
 mod full;
 pub(crate) mod garbage;
+mod handover;
 pub(crate) mod shrinking;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_transport::store::StoreError;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::group::DefaultReplica;
 use super::lifecycle::Lifecycle;
+use super::steering::Seats;
 use crate::base::environment::Environment;
+use crate::base::message::health::Cause;
 use crate::base::options::DiskOptions;
-use crate::net::rpc::Router;
-use crate::storage::Monitor;
+use crate::storage::record::{NodeRecord, SharedRecord};
 use crate::storage::scrub::Scrub;
-use compaction::Maintained;
-use garbage::Retries;
+use crate::storage::{Location, Monitor};
+use compaction::LocalReplica;
+use shrinking::{Find, Rounds, Shrinker};
 
 /// How often a node looks at its free space.
 const TICK: Duration = Duration::from_millis(250);
+/// How often it looks at its TLS credentials.
+const TLS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the tasks that maintain the disk share.
 pub(crate) struct Upkeep {
@@ -41,7 +47,9 @@ pub(crate) struct ReplicaSet {
     /// The files that belong to no single replica. Damage in them affects all replicas of the set.
     pub(crate) shared: Option<Arc<dyn Scrub>>,
     /// Returns the replicas that are running at the moment.
-    pub(crate) replicas: Box<dyn Fn() -> Vec<Maintained> + Send + Sync>,
+    pub(crate) replicas: Box<dyn Fn() -> Vec<LocalReplica> + Send + Sync>,
+    /// Returns the seats of a group.
+    pub(crate) seats: Box<dyn Fn(u64) -> Seats + Send + Sync>,
     /// Raised by whoever finds damage.
     pub(crate) alarm: Arc<Notify>,
 }
@@ -57,25 +65,32 @@ impl Upkeep {
         Arc::new(Self { group, monitor, options, environment, started: Instant::now(), freed })
     }
 
-    /// Starts the tasks for the default group and the free space. `router` reaches the other members.
-    pub(super) fn spawn(self: &Arc<Self>, lifecycle: &Lifecycle, router: Router) {
-        let (upkeep, replica) = (Arc::clone(self), self.group.shrinker.replica.clone());
+    /// Starts the tasks for the default group and the free space.
+    pub(super) fn spawn(self: &Arc<Self>, lifecycle: &Lifecycle, record: SharedRecord) {
+        let (upkeep, replica) = (Arc::clone(self), self.group.changes.replica.clone());
         let alarm = Arc::clone(&replica.stored.reports.alarm);
         let (shared, only) = (self.monitor.identity.clone(), replica.clone());
         let replicas = Box::new(move || vec![only.clone()]);
-        self.protect(lifecycle, ReplicaSet { shared, replicas, alarm });
+        let group = Arc::clone(&self.group);
+        self.protect(
+            lifecycle,
+            ReplicaSet { shared, replicas, seats: Box::new(move |_| group.changes.seats()), alarm },
+        );
         lifecycle.spawn(async move {
+            let find = |_| Some(replica.clone());
             tokio::join!(
                 biased;
-                full::measure(&upkeep),
-                full::hand_over(&upkeep, &router),
+                full::measure(&upkeep, &record),
+                full::ask_peers(&upkeep),
+                upkeep.watch_tls(),
                 full::reclaim(&upkeep, &replica),
-                upkeep.shrink(),
+                upkeep.collect_garbage(&upkeep.group.shrinker, Duration::ZERO, &find, &|| true),
             );
         });
     }
 
-    /// Scrubs the files of these replicas, replaces damaged ones, and repeats their snapshots after a full disk, until the node stops.
+    /// Scrubs the files of these replicas, replaces damaged ones, repeats their snapshots after a full disk, and hands over their
+    /// leaderships when necessary, until the node stops.
     pub(crate) fn protect(self: &Arc<Self>, lifecycle: &Lifecycle, set: ReplicaSet) {
         let set = Arc::new(set);
         // A scrub step uses the stores, so the node must wait for it before releasing the data directory.
@@ -84,25 +99,63 @@ impl Upkeep {
             Arc::clone(&set),
             lifecycle.shutdown.clone(),
         ));
+        let (upkeep, leaving) = (Arc::clone(self), Arc::clone(&set));
+        lifecycle.spawn_handover(async move { handover::hand_over(&upkeep, &leaving, None).await });
         let (upkeep, freed) = (Arc::clone(self), self.freed.subscribe());
         lifecycle.spawn(async move {
             tokio::join!(
                 biased;
                 damage::repair(Arc::clone(&upkeep), Arc::clone(&set)),
                 full::repeat_snapshots(&upkeep, &set, freed),
+                handover::while_unable(&upkeep, &set),
             );
         });
     }
 
-    async fn shrink(&self) {
-        let (group, mut retries) = (&self.group, Retries::default());
+    /// Frees the garbage in one log. A round takes time for each replica, so it needs a `pause`, and a replica that `has_worked` since the last one.
+    pub(crate) async fn collect_garbage(
+        &self,
+        shrinker: &Shrinker,
+        pause: Duration,
+        find: Find<'_>,
+        has_worked: &(dyn Fn() -> bool + Sync),
+    ) {
+        let (mut rounds, mut is_unsettled, mut was_upgrading) = (Rounds::default(), true, true);
         loop {
-            self.tick().await;
-            let is_upgrading = !group.versions.are_equal(&group.changes);
-            if let Some(pause) = retries.pause(group.shrinker.tick(is_upgrading).await) {
-                sleep(pause).await;
+            match pause.is_zero() {
+                true => self.tick().await,
+                false => sleep(pause).await,
             }
+            let is_upgrading = !self.group.versions.are_equal(&self.group.changes);
+            if has_worked() || is_unsettled || is_upgrading != was_upgrading {
+                is_unsettled = shrinker.round(&mut rounds, find, is_upgrading).await;
+            }
+            was_upgrading = is_upgrading;
         }
+    }
+
+    async fn watch_tls(&self) {
+        loop {
+            self.group.changes.health.set_tls_flaw(self.group.security.flaw(false).await);
+            sleep(TLS_INTERVAL).await;
+        }
+    }
+
+    /// Reads the TLS files and makes a durable write, for the checkup with this number.
+    async fn check_up(&self, number: u64, record: &SharedRecord) {
+        let health = &self.group.changes.health;
+        health.set_tls_flaw(self.group.security.flaw(true).await);
+        if let Location::Memory(memory) = &self.monitor.location {
+            memory.sync().await;
+        }
+        let failure = record.with(NodeRecord::save).await.err();
+        if let Some(error) = &failure {
+            tracing::warn!(%error, "cannot write to the data directory");
+        }
+        health.finish_checkup(
+            number,
+            failure.map(|it| if it == StoreError::Full { Cause::DiskFull } else { Cause::WriteFailed }),
+        );
     }
 
     /// Waits for the next tick. All loops tick at the same instants, because waking the runtime costs more than their work.

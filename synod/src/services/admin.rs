@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::redundancy::survey::Redundancy;
 use crate::base::message::SnapshotReport;
 use crate::base::message::program::NodeDetails;
+use crate::net::rpc::compat::with_possible_remedy;
 use crate::net::rpc::{
     MemberStatus, NodeStatus, Overview, Request, Response, Router, Rpc, Target, until_final,
 };
@@ -209,7 +210,9 @@ impl Admin {
             | Response::Removed(why)
             | Response::Unsupported(why)
             | Response::Denied(why) => Err(AdminError::Refused(why)),
-            response if response.is_temporary() => Err(AdminError::Unavailable(response.to_string())),
+            response if response.is_temporary() => {
+                Err(AdminError::Unavailable(with_possible_remedy(&response.to_string())))
+            }
             response => Ok(response),
         }
     }

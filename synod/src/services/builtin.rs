@@ -153,22 +153,35 @@ pub(crate) fn read_catalog(snapshot: &mut dyn Read) -> Result<Catalog, StoreErro
     Ok(state.map(|(_, catalog)| catalog).unwrap_or_default())
 }
 
-fn decode_state(bytes: &[u8]) -> Result<(Builtins, Catalog), String> {
+/// What is wrong with a command or a state. Each text follows its subject.
+#[derive(Debug, thiserror::Error)]
+enum Unreadable {
+    #[error("is empty")]
+    Empty,
+    #[error("has version {found}, and this program reads version {known}")]
+    Version { found: u8, known: u8 },
+    #[error("can't be read: {0}")]
+    Malformed(postcard::Error),
+    #[error("has {0} bytes too many")]
+    Trailing(usize),
+}
+
+fn decode_state(bytes: &[u8]) -> Result<(Builtins, Catalog), Unreadable> {
     match bytes.first() {
         Some(&VERSION) => Ok((decode(bytes, VERSION)?, Catalog::default())),
         _ => decode(bytes, WITH_CATALOG),
     }
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8], known: u8) -> Result<T, String> {
+fn decode<T: DeserializeOwned>(bytes: &[u8], known: u8) -> Result<T, Unreadable> {
     match bytes.split_first() {
         Some((&version, body)) if version == known => match postcard::take_from_bytes(body) {
             Ok((value, [])) => Ok(value),
-            Ok((_, rest)) => Err(format!("has {} bytes too many", rest.len())),
-            Err(error) => Err(format!("can't be read: {error}")),
+            Ok((_, rest)) => Err(Unreadable::Trailing(rest.len())),
+            Err(error) => Err(Unreadable::Malformed(error)),
         },
-        Some((version, _)) => Err(format!("has version {version}, and this program reads version {known}")),
-        None => Err("is empty".to_owned()),
+        Some((&found, _)) => Err(Unreadable::Version { found, known }),
+        None => Err(Unreadable::Empty),
     }
 }
 

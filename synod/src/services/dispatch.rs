@@ -193,7 +193,7 @@ pub(crate) async fn keep_settings(services: Arc<Services>) {
         if group.require_leader().is_ok() && settings.are_due_for_timers() {
             settings.refresh(group).await;
         }
-        group.shrinker.replica.purge_if_wanted(&services.feed).await;
+        group.changes.replica.purge_if_wanted(&services.feed).await;
     }
 }
 

@@ -4,6 +4,6 @@ pub(crate) mod catalog;
 pub(crate) mod client;
 pub(crate) mod hosting;
 pub(crate) mod info;
+mod members;
 pub(crate) mod mirror;
 mod routing;
-mod steps;

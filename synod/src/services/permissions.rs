@@ -5,15 +5,15 @@ use synod_tcp::Role;
 use super::locks::request::LockRequest;
 use super::registers::operation::{Change, Operation};
 use crate::base::message::catalog::CatalogRequest;
-use crate::net::rpc::Request;
+use crate::net::rpc::{Denial, Request};
 use crate::net::security::Caller;
 
 /// The request to execute for this caller, or why it may not make it.
-pub(crate) fn authorize(caller: &Caller, request: Request) -> Result<Request, String> {
+pub(crate) fn authorize(caller: &Caller, request: Request) -> Result<Request, Denial> {
     let Some(name) = caller.name.as_ref().filter(|_| caller.role < Role::Peer) else { return Ok(request) };
     let required = required_role(&request);
     if caller.role < required {
-        return Err(format!("{name:?} has the role {}, and this request needs {required}", caller.role));
+        return Err(Denial { name: name.clone(), role: caller.role, required });
     }
     Ok(owned_by(name, request))
 }
@@ -73,6 +73,9 @@ fn required_role(request: &Request) -> Role {
         | Request::Describe { .. }
         | Request::CallAs { .. }
         | Request::Beacon(_)
+        | Request::Contest(_)
+        | Request::Yield(_)
+        | Request::Checkup { .. }
         | Request::Replica(_)
         | Request::Inventory { .. }
         | Request::Examine { .. } => Role::Peer,

@@ -6,6 +6,7 @@
 
 pub(crate) mod census;
 pub(crate) mod inventory;
+mod need;
 pub(crate) mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,17 +24,18 @@ use super::groups::catalog::Catalog;
 use super::groups::mirror::Mirror;
 use crate::base::environment::Environment;
 use crate::base::error::OperationError;
+use crate::base::message::health::DEFAULT_GROUP;
 use crate::base::metrics::{GROUPS_DIVERGED, UNDER_REPLICATED, WITHOUT_QUORUM};
 use crate::net::rpc::{Request, Response, Router};
 use crate::replica::changes::{Guard, Removal};
 use crate::replica::group::DefaultReplica;
 use crate::replica::launch::StartedReplica;
+use crate::replica::reports::{Depth, Shortfall};
 use census::{Census, Doubt};
 use inventory::{Inventory, LocalInventory};
+use need::{Need, Reason};
 use survey::Survey;
 
-/// How many groups a refusal names.
-const MAX_NAMED: usize = 5;
 /// How many election timeouts pass between two surveys while all groups are well.
 const SURVEY_TIMEOUTS: u32 = 3;
 
@@ -117,9 +119,20 @@ impl Surveyor {
             (&self.group.changes, Some((self.catalog.version(), self.group.changes.version())));
         let (catalog, members) = (self.catalog.read(Catalog::clone), changes.members());
         let answers = self.ask_all(&members, &known.answers).await;
-        let superseded =
-            members.iter().flat_map(|(id, _)| changes.predecessors(&members, id)).map(NodeId::get);
-        let sources = Sources { versions, answers, superseded: superseded.collect() };
+        let is_running = |id: NodeId| answers.contains_key(&id.get());
+        let stand_ins = |id| {
+            Vec::from_iter(
+                changes
+                    .stand_ins(&members, id)
+                    .into_iter()
+                    .filter(|it| is_running(id) && !members.votes(*it)),
+            )
+        };
+        let superseded = members
+            .iter()
+            .flat_map(|(id, _)| [changes.predecessors(&members, id), stand_ins(id)].concat())
+            .map(NodeId::get);
+        let sources = Sources { superseded: superseded.collect(), versions, answers };
         let before = self.latest();
         // Reuse the last survey if its sources are unchanged, so that an idle cluster doesn't examine each group again.
         if let Some(before) = before.clone().filter(|_| sources.is_same_as(&known)) {
@@ -139,8 +152,10 @@ impl Surveyor {
         if node != self.group.identity.id.get() {
             return Response::NotDone(format!("this is node {}", self.group.identity.id));
         }
-        self.local.set_default_stalled(self.group.status.borrow().stalled.is_some());
-        Response::cbor(Some(self.local.get()).filter(|it| Some(it.version) != known))
+        Response::cbor(
+            Some(self.local.with_health(self.group.changes.health.get()))
+                .filter(|it| Some(it.version) != known),
+        )
     }
 
     /// Answers [`Request::CanStop`]. The nodes may be wiped next, so this assumes that they never return.
@@ -154,24 +169,42 @@ impl Surveyor {
             return Err(Response::Refused(format!("node {unknown} is not a member")));
         }
         if survey.census.default_group_needs(&nodes) {
-            return Err(Response::Refused(format!(
-                "the default group needs {} for its quorum",
-                name_nodes(&nodes)
-            )));
+            return Err(Need::new(None, &nodes, Reason::Quorum).into());
         }
-        require_applying_voter(&survey.census, &nodes).map_err(Response::Refused)?;
-        require_unneeded(&survey.census, &nodes, Doubt::Distrust).map_err(Response::Refused)?;
-        Ok(Response::Done(Bytes::new()))
+        require_applying_voter(&survey.census, &nodes)?;
+        require_unneeded(&survey.census, &nodes, Doubt::Distrust)?;
+        self.require_health(&survey.census, &nodes).await.map(|()| Response::Done(Bytes::new()))
+    }
+
+    /// Gives all members a checkup. The nodes must be able to return, and the others to take writes without them.
+    async fn require_health(&self, census: &Census, nodes: &[NodeId]) -> Result<(), Response> {
+        let depth = Depth::Checkup { committed: self.group.handle.status().commit_index.get() };
+        let ask =
+            || self.group.changes.reports(self.group.members().iter().map(|(id, _)| id).collect(), depth);
+        let mut reports = ask().await;
+        if let Some((_, Shortfall::Split)) = census.shortfall(nodes, &reports) {
+            // A node that has just started may not be connected to all others yet.
+            sleep(self.group.election_timeout).await;
+            reports = ask().await;
+        }
+        if let Some((node, cause)) =
+            nodes.iter().find_map(|it| Some((it, reports.of(*it, DEFAULT_GROUP)?.restart?)))
+        {
+            return Err(Response::Refused(format!("on node {node}, {cause}")));
+        }
+        census
+            .shortfall(nodes, &reports)
+            .map_or(Ok(()), |(group, it)| Err(Need::new(group, nodes, Reason::Writes(it)).into()))
     }
 
     /// Refuses a drain if only stalled voters of a group would remain. They would pass the leadership around instead of serving.
     pub(crate) async fn can_drain(&self, node: u64, is_removed_next: bool) -> Result<(), Response> {
         let (survey, nodes) = (self.survey().await?, [NodeId::new(node)]);
         if is_removed_next {
-            require_applying_voter(&survey.census, &nodes).map_err(Response::Refused)?;
+            require_applying_voter(&survey.census, &nodes)?;
         }
         match survey.census.group_that_stalls_without(&nodes) {
-            Some(name) => Err(Response::Refused(others_are_stalled(&format!("the group {name:?}"), &nodes))),
+            Some(name) => Err(Need::new([name], &nodes, Reason::OthersStalled).into()),
             None => Ok(()),
         }
     }
@@ -184,8 +217,7 @@ impl Surveyor {
     /// Asks a node for its inventory. `None` if it doesn't answer, and `Some(None)` if its release has no inventory.
     async fn ask(&self, id: NodeId, known: &Answers) -> Option<Option<Inventory>> {
         if id == self.group.identity.id {
-            self.local.set_default_stalled(self.group.status.borrow().stalled.is_some());
-            return Some(Some(self.local.get()));
+            return Some(Some(self.local.with_health(self.group.changes.health.get())));
         }
         self.group.changes.peers.reached(id)?;
         let (known, target) = (known.get(&id.get()).cloned().flatten(), self.group.changes.target(id)?);
@@ -214,7 +246,7 @@ impl Guard for Surveyor {
             let members = self.group.members();
             let answers = self.ask_all(&members, &Answers::new()).await;
             let census = Census::new(Catalog::default(), members, answers, BTreeSet::new());
-            require_applying_voter(&census, &[node]).map_err(OperationError::Needed)?;
+            require_applying_voter(&census, &[node])?;
         }
         // Skip the survey in a cluster without groups, because a survey waits for the default group's application.
         if self.local.get().host.is_none() && self.catalog.read(|it| it.groups.is_empty()) {
@@ -224,12 +256,8 @@ impl Guard for Surveyor {
         // Removing a superseded member counts as automatic, although its successor sends the same request as an operator.
         let is_automatic = removal == Removal::Automatic || survey.census.is_superseded(node);
         let doubt = if is_automatic { Doubt::Distrust } else { Doubt::Trust };
-        require_unneeded(&survey.census, &[node], doubt).map_err(OperationError::Needed)?;
+        require_unneeded(&survey.census, &[node], doubt)?;
         Ok(permit)
-    }
-
-    async fn running(&self, members: &Configuration) -> Vec<NodeId> {
-        self.ask_all(members, &Answers::new()).await.into_keys().map(NodeId::new).collect()
     }
 }
 
@@ -243,29 +271,15 @@ impl Sources {
     }
 }
 
-fn require_applying_voter(census: &Census, nodes: &[NodeId]) -> Result<(), String> {
-    match census.default_group_stalls_without(nodes) {
-        true => Err(others_are_stalled("the default group", nodes)),
-        false => Ok(()),
+fn require_applying_voter(census: &Census, nodes: &[NodeId]) -> Result<(), Need> {
+    if census.default_group_stalls_without(nodes) {
+        Err(Need::new(None, nodes, Reason::OthersStalled))
+    } else {
+        Ok(())
     }
 }
 
-fn others_are_stalled(group: &str, nodes: &[NodeId]) -> String {
-    format!("{group} needs {}, because its other voters are stalled", name_nodes(nodes))
-}
-
-fn require_unneeded(census: &Census, nodes: &[NodeId], doubt: Doubt) -> Result<(), String> {
+fn require_unneeded(census: &Census, nodes: &[NodeId], doubt: Doubt) -> Result<(), Need> {
     let groups = census.groups_that_need(nodes, doubt);
-    let names = Vec::from_iter(groups.iter().take(MAX_NAMED).map(|name| format!("{name:?}"))).join(", ");
-    let subject = match groups.len() {
-        0 => return Ok(()),
-        1 => format!("the group {names} needs"),
-        2..=MAX_NAMED => format!("the groups {names} need"),
-        count => format!("the groups {names} and {} more need", count - MAX_NAMED),
-    };
-    Err(format!("{subject} {} for a quorum or for the last good copy", name_nodes(nodes)))
-}
-
-fn name_nodes(nodes: &[NodeId]) -> String {
-    Vec::from_iter(nodes.iter().map(|id| format!("node {id}"))).join(" or ")
+    if groups.is_empty() { Ok(()) } else { Err(Need::new(groups, nodes, Reason::QuorumOrCopy)) }
 }

@@ -120,7 +120,7 @@ impl SharedLog {
     }
 
     async fn require_builtins(&self) -> Result<(), Response> {
-        let why = "locks and registers in an application's log, and groups, need format version 3: run `Admin::migrate`";
+        let why = "locks and registers in an application's log, and groups, need format version 3: run `synodctl migrate` or `Admin::migrate`";
         if self.is_migrated().await? { Ok(()) } else { Err(Response::Refused(why.to_owned())) }
     }
 

@@ -19,7 +19,7 @@ use crate::net::rpc::Router;
 use crate::replica::erased::AnyService;
 use crate::replica::group::DefaultReplica;
 use crate::replica::launch::StartedReplica;
-use crate::replica::upkeep::compaction::Maintained;
+use crate::replica::upkeep::compaction::LocalReplica;
 use crate::services::groups::catalog::Key;
 use crate::storage::Location;
 use crate::storage::record::SharedRecord;
@@ -41,7 +41,7 @@ struct Supervised {
     supervisor: Arc<Supervisor>,
     /// `None` for the default group.
     key: Option<Key>,
-    replica: Maintained,
+    replica: LocalReplica,
     condition: Condition,
     siblings: Siblings,
 }
@@ -63,7 +63,7 @@ impl Supervisor {
 
     /// Looks after the replica of the default group, until the node stops.
     pub(crate) async fn keep(self: Arc<Self>, condition: Condition) {
-        let replica = &self.node.shrinker.replica;
+        let replica = &self.node.changes.replica;
         loop {
             sleep(self.node.election_timeout).await;
             if needs_attention(&replica.handle, &condition) {
@@ -81,7 +81,7 @@ impl Supervisor {
     pub(crate) fn attend(
         self: &Arc<Self>,
         key: Option<Key>,
-        replica: Maintained,
+        replica: LocalReplica,
         condition: Condition,
         voters: Voters,
     ) -> BoxFuture<'static, ()> {
@@ -144,7 +144,7 @@ impl Supervised {
                 self.replica.stored.set_successors(None);
                 is_known = false;
             } else if !std::mem::replace(&mut is_known, true) || status.leader == Some(status.id) {
-                self.replica.stored.set_successors(Some(self.siblings.that_apply().await));
+                self.replica.stored.set_successors(Some(self.siblings.successors().await));
             }
             sleep(self.tick()).await;
         }

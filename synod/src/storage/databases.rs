@@ -7,7 +7,7 @@
 //! | `default.replaced-1c291ca3` | the operator. This file has the content that was replaced |
 //! | `group-7-2` | member 2 of the group with the id 7 |
 //! | `group-7-2.scratch` | a recovery of that replica, which also applies entries that aren't committed |
-//! | `group-7-2.orphan-1` | the operator, because the replica's log is gone |
+//! | `group-7-2.orphan-1` | the operator, because the replica's log is gone, or because its files aren't those of a database |
 //!
 //! Only a state creates its directory. The node removes nothing else from `replica-state`.
 
@@ -134,9 +134,20 @@ impl Databases {
     }
 
     /// Removes a replica's database. The key must never be used again, because a crash can leave some of the files.
-    pub(super) fn remove_group(&self, key: u64) -> io::Result<()> {
+    /// `kinds` has the [files](synod_service::App::FILES) of each kind of group.
+    pub(super) fn remove_group(&self, key: u64, kinds: &[&[&str]]) -> io::Result<()> {
         if self.groups().contains(&key) {
-            erase(&self.root.join(name(Key(key))))?;
+            let directory = self.root.join(name(Key(key)));
+            // An operator may have given the database a suffix such as `.bak`.
+            let found = super::quarantine::names(&directory)?;
+            let is_there = |file: &&str| found.iter().any(|it| it.starts_with(file));
+            match kinds.iter().find(|files| files.first().is_some_and(is_there)) {
+                Some(files) => erase_only(&directory, files)?,
+                None if kinds.iter().any(|files| files.is_empty()) || !directory.exists() => {
+                    erase(&directory)?;
+                }
+                None => erase_only(&directory, &[])?,
+            }
             self.groups().remove(&key);
         }
         Ok(())
@@ -267,15 +278,26 @@ fn parse(text: &str) -> Option<Key> {
 }
 
 /// Renames a directory, so that no replica uses or removes it.
-fn orphan(directory: &Path) -> io::Result<()> {
+pub(super) fn orphan(directory: &Path) -> io::Result<()> {
     let mut names = (1..=u32::MAX).map(|number| directory.with_extension(format!("orphan-{number}")));
     let kept = names.find(|it| !it.exists()).ok_or(ErrorKind::AlreadyExists)?;
-    tracing::warn!("a database has lost its log; remove {} if you don't need it", kept.display());
+    tracing::warn!(
+        "a directory belongs to no replica any more; remove {} if you don't need it",
+        kept.display()
+    );
     fs::rename(directory, kept)
 }
 
+/// Removes these files, and then the directory unless it has others. The first file goes last, because it tells the kind.
+fn erase_only(directory: &Path, files: &[&str]) -> io::Result<()> {
+    for file in files.iter().rev().map(|it| directory.join(it)).filter(|it| it.exists()) {
+        if file.is_dir() { erase(&file)? } else { fs::remove_file(file)? }
+    }
+    if directory.read_dir()?.next().is_some() { orphan(directory) } else { erase(directory) }
+}
+
 /// Removes a directory recursively, if it exists. Follows no symbolic link.
-fn erase(directory: &Path) -> io::Result<()> {
+pub(super) fn erase(directory: &Path) -> io::Result<()> {
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         erased => erased.map_err(|error| {

@@ -8,6 +8,7 @@ use metrics::Label;
 use synod_transport::store::StoreError;
 use synod_wal::{SharedLog, SharedSnapshots};
 
+use super::custom::{self, CustomStores};
 use super::databases::Databases;
 use super::location::Location;
 use super::log::{Growth, Log};
@@ -26,7 +27,10 @@ pub(crate) const SNAPSHOTS: &str = "groups-snapshots";
 #[derive(Clone)]
 pub(crate) struct GroupStores {
     backend: Backend,
+    pub(crate) custom: CustomStores,
     pub(crate) databases: Arc<Databases>,
+    /// The files of each kind's database.
+    pub(crate) database_files: Arc<[&'static [&'static str]]>,
     location: Location,
     pub(crate) volume: Volume,
     /// The growth of the shared log. It signals a step for each 16th of [`Volume::shared_log_bytes`].
@@ -50,7 +54,15 @@ impl Monitor {
             self.location.databases().map_err(StartError::files("find the databases of the groups"))?;
         let (location, volume) = (self.location.clone(), self.volume);
         let growth = Arc::new(Growth::new(volume.shared_log_bytes() / 16));
-        let on = |backend| GroupStores { backend, databases, location, volume, growth };
+        let on = |backend| GroupStores {
+            backend,
+            databases,
+            database_files: Arc::default(),
+            custom: CustomStores::default(),
+            location,
+            volume,
+            growth,
+        };
         let directory = match &self.location {
             Location::Directory(directory) => directory,
             Location::Memory(memory) => return Ok(on(Backend::Memory(memory.groups(self.owner.clone())))),
@@ -94,17 +106,21 @@ impl Monitor {
         }
     }
 
-    /// Moves the files and databases of all groups into the quarantine. An interruption leaves a log without its beginning, or snapshots without a log.
-    pub(crate) fn set_groups_aside(&self) -> io::Result<PathBuf> {
+    /// Also moves their databases there.
+    pub(crate) fn keep_groups_with_databases(&self) -> io::Result<PathBuf> {
         let kept = self.keep_groups()?;
-        self.location.databases()?.set_groups_aside(&kept)?;
+        self.location.databases()?.set_groups_aside(&kept).map(|()| kept)
+    }
+
+    /// Removes the files of all groups. An interruption leaves a log without its beginning, or snapshots without a log.
+    pub(crate) fn clear_groups(&self) -> io::Result<()> {
         match &self.location {
-            Location::Directory(directory) => quarantine::remove(&files(directory)?)?,
-            Location::Memory(memory) => {
-                memory.groups(self.owner.clone()).clear().map_err(io::Error::other)?;
+            Location::Directory(directory) => {
+                custom::keys(directory)?.into_iter().try_for_each(|key| custom::keep(directory, key))?;
+                quarantine::remove(&files(directory)?)
             }
+            Location::Memory(memory) => memory.groups(self.owner.clone()).clear().map_err(io::Error::other),
         }
-        Ok(kept)
     }
 }
 
@@ -120,6 +136,14 @@ impl GroupStores {
             Backend::Files(log, snapshots) => [log.ids(), snapshots.ids()].concat(),
             Backend::Memory(disks) => disks.sizes().into_iter().map(|(key, _)| key).collect(),
         };
+        if let Location::Directory(data) = &self.location {
+            // A replica that is missing here only keeps its files for longer.
+            keys.extend(
+                custom::keys(data)
+                    .inspect_err(|error| tracing::warn!(%error, "cannot list the custom stores"))
+                    .unwrap_or_default(),
+            );
+        }
         keys.sort_unstable();
         keys.dedup();
         keys
@@ -138,7 +162,14 @@ impl GroupStores {
             Backend::Files(log, snapshots) => {
                 let mut log = Log::new(Box::new(log.log(key)?), 0, Threads::default());
                 log.growth = Some(Arc::clone(&self.growth));
-                Ok((log, Snapshots::of_group(snapshots.store(key)?)))
+                let snapshots = Snapshots::of_group(snapshots.store(key)?);
+                match &self.location {
+                    // Key zero is no replica.
+                    Location::Directory(data) if key != 0 => {
+                        Ok((self.custom.log(data, key, log)?, self.custom.snapshots(data, key, snapshots)?))
+                    }
+                    _ => Ok((log, snapshots)),
+                }
             }
             Backend::Memory(disks) => {
                 let (_, mut stores) = Storage::from(disks.get(key)?).open()?;
@@ -152,14 +183,30 @@ impl GroupStores {
         if let Location::Directory(directory) = &self.location {
             let file = |key| directory.join(SNAPSHOTS).join(format!("{key:020}.snapshot"));
             quarantine::keep_together(directory, keys.iter().map(file).collect());
+            if let Err(error) = keys.iter().try_for_each(|key| self.keep_custom(*key)) {
+                tracing::error!(%error, "cannot keep the stores of a damaged replica");
+            }
+        }
+    }
+
+    /// Sets the custom stores of a damaged replica aside.
+    pub(crate) fn keep_custom(&self, key: u64) -> io::Result<()> {
+        match &self.location {
+            Location::Directory(data) => custom::keep(data, key),
+            Location::Memory(_) => Ok(()),
         }
     }
 
     /// Removes a replica's log, snapshot and database. Returns false while its stores are open.
     pub(crate) fn remove(&self, key: u64) -> Result<bool, StartError> {
         let is_removed = self.remove_stores(key)?;
+        if let (true, Location::Directory(data)) = (is_removed, &self.location) {
+            custom::remove(data, key).map_err(StartError::files("remove the stores of a group"))?;
+        }
         if is_removed {
-            self.databases.remove_group(key).map_err(StartError::files("remove the database of a group"))?;
+            self.databases
+                .remove_group(key, &self.database_files)
+                .map_err(StartError::files("remove the database of a group"))?;
         }
         Ok(is_removed)
     }

@@ -37,6 +37,8 @@ pub(crate) struct Log {
     pub(super) growth: Option<Arc<Growth>>,
     /// Declared after `store`, which must be dropped first.
     pub(crate) threads: Threads,
+    /// For a group's custom log: its part of the shared log. As long as that is open, the replica's files aren't removed.
+    pub(crate) claim: Option<Box<Self>>,
 }
 
 impl Log {
@@ -52,6 +54,7 @@ impl Log {
             wait: SpaceWait::default(),
             segments: Segments::default(),
             growth: None,
+            claim: None,
             threads,
         }
     }

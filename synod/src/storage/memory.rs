@@ -190,6 +190,12 @@ impl MemoryStorage {
         self.lock().is_full = is_full;
     }
 
+    /// Takes as long as a sync of the log.
+    pub(crate) async fn sync(&self) {
+        let time = self.lock().sync_time.clone();
+        time.pass().await;
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.lock().is_full
     }

@@ -33,22 +33,30 @@ pub(crate) struct MeteredLog {
     disk: String,
     /// Invariant: it is true while one of the meters has writes pending.
     is_timed: AtomicBool,
+    /// When the oldest of those writes was submitted.
+    oldest: Mutex<Option<Instant>>,
     warned_at: Mutex<Option<Instant>>,
 }
 
 impl MeteredLog {
     pub(crate) fn new(labels: Vec<Label>, directory: Option<&Path>) -> Arc<Self> {
         let disk = directory.map_or("the storage".into(), |it| format!("the disk of {}", it.display()));
-        Arc::new(Self { labels, disk, is_timed: false.into(), warned_at: Mutex::default() })
+        Arc::new(Self {
+            labels,
+            disk,
+            is_timed: false.into(),
+            oldest: Mutex::default(),
+            warned_at: Mutex::default(),
+        })
+    }
+
+    /// For how long a write has been waiting for its sync.
+    pub(crate) fn waited(&self) -> Duration {
+        self.oldest.lock().unwrap_or_else(PoisonError::into_inner).map_or(Duration::ZERO, |at| at.elapsed())
     }
 }
 
 impl LogMeter {
-    /// For a replica that has a log to itself.
-    pub(crate) fn new(labels: Vec<Label>, directory: Option<&Path>) -> Self {
-        Self::of(MeteredLog::new(labels, directory))
-    }
-
     pub(crate) fn of(log: Arc<MeteredLog>) -> Self {
         Self { log, pending: VecDeque::new() }
     }
@@ -59,6 +67,9 @@ impl LogMeter {
         let has_turn = !self.pending.is_empty() || !is_timed.load(Relaxed) && !is_timed.swap(true, Relaxed);
         if has_turn && self.pending.len() < MAX_PENDING {
             self.pending.push_back((id, Instant::now()));
+            if self.pending.len() == 1 {
+                self.publish();
+            }
         }
     }
 
@@ -83,6 +94,13 @@ impl LogMeter {
         let durable = self.pending.partition_point(|(id, _)| *id <= through);
         let Some((_, submitted)) = self.pending.drain(..durable).next() else { return };
         histogram!(FSYNC_DURATION, self.log.labels.clone()).record(submitted.elapsed());
+        self.publish();
+    }
+
+    /// Shows the oldest pending write, and ends this meter's turn if there is none.
+    fn publish(&self) {
+        *self.log.oldest.lock().unwrap_or_else(PoisonError::into_inner) =
+            self.pending.front().map(|(_, at)| *at);
         if self.pending.is_empty() {
             self.log.is_timed.store(false, Relaxed);
         }
@@ -91,8 +109,8 @@ impl LogMeter {
 
 impl Drop for LogMeter {
     fn drop(&mut self) {
-        if !self.pending.is_empty() {
-            self.log.is_timed.store(false, Relaxed);
+        if !std::mem::take(&mut self.pending).is_empty() {
+            self.publish();
         }
     }
 }

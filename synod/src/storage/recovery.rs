@@ -25,6 +25,8 @@ use crate::base::protocol::ProtocolTag;
 /// The last bits of the id of a restored or recovered cluster. Every node knows the id, whatever its state contains and whenever it joins.
 const RECOVERED: u128 = 0x005e_c04d;
 const RECOVERED_MASK: u128 = 0x00ff_ffff;
+/// The bits that such a cluster inherits. With a custom protocol, they are a part of its tag, and so reveal no origin.
+const ORIGIN_MASK: u128 = 0xffff_ffff << 64;
 /// The largest clock offset: a thousand years. Backups of indexes much further ahead count as damaged.
 const MAX_OFFSET: Duration = Duration::from_secs(1000 * 365 * 24 * 3600);
 /// How many bytes of entries are applied at a time.
@@ -143,7 +145,14 @@ pub(crate) fn first_snapshot(at: Position, members: &Configuration) -> SnapshotM
 
 /// A random id for the cluster that continues this one, with the same protocol.
 pub(crate) fn successor(lost: ClusterId, environment: &Environment) -> Result<ClusterId, StartError> {
-    Ok(ClusterId(ProtocolTag::of(lost).new_cluster(environment)?.0 & !RECOVERED_MASK | RECOVERED))
+    let random = ProtocolTag::of(lost).new_cluster(environment)?.0 & !(ORIGIN_MASK | RECOVERED_MASK);
+    Ok(ClusterId(random | lost.0 & ORIGIN_MASK | RECOVERED))
+}
+
+/// Whether restores and recoveries have led from one cluster to the other, or from a third one to both.
+pub(crate) fn are_related(one: ClusterId, other: ClusterId) -> bool {
+    let has_origin = !matches!(ProtocolTag::of(one), ProtocolTag::Other(_));
+    has_origin && (one.0 ^ other.0) & ORIGIN_MASK == 0 && (is_recovered(one) || is_recovered(other))
 }
 
 /// Whether the id comes from [`successor`]. One random id in 16 million matches by chance, which only makes its cluster more cautious.

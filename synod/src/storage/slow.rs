@@ -17,6 +17,14 @@ impl SyncTime {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = time;
     }
 
+    /// Takes as long as a sync. It ends early if the time is lowered meanwhile.
+    pub(super) async fn pass(&self) {
+        let begun = tokio::time::Instant::now();
+        while begun.elapsed() < self.get() {
+            sleep(self.get().min(Duration::from_millis(100))).await;
+        }
+    }
+
     fn get(&self) -> Duration {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

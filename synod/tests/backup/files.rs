@@ -1,4 +1,4 @@
-//! What is refused, and that refusals and inspections change nothing.
+//! What is refused, and that refusals and inspections change no data.
 
 use std::fs;
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
@@ -25,7 +25,9 @@ fn refused(data: &Path, bytes: &[u8]) -> BackupError {
     let (file, directory) = (data.join("changed"), data.join("new"));
     fs::write(&file, bytes).unwrap();
     let error = restore(&file, &directory).unwrap_err();
-    assert!(!directory.exists(), "{error}");
+    // Only the mark is left that keeps a node from starting there.
+    assert!(directory.join("identity/restoring.state").exists(), "{error}");
+    assert_eq!(directory.read_dir().unwrap().count(), 1, "{error}");
     assert!(
         matches!(error, BackupError::Clock)
             || inspect(&file, |_, _| ()).unwrap_err().to_string() == error.to_string()

@@ -4,8 +4,10 @@ mod disks;
 mod faults;
 mod fences;
 mod handover;
+mod health;
 mod life;
 mod moves;
+mod parts;
 mod restore;
 mod safety;
 

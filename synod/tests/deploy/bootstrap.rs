@@ -150,6 +150,9 @@ async fn nodes_that_advertise_the_same_name_dont_remove_each_other() {
     }
     assert!(timeout(Duration::from_secs(30), nodes[0].stopped()).await.is_err());
     assert_eq!(members(&nodes[0]).await, vec![("db:7000".to_owned(), true); 3]);
+    nodes[2].stop().await;
+    assert!(timeout(Duration::from_secs(30), nodes[0].stopped()).await.is_err());
+    assert_eq!(members(&nodes[0]).await, vec![("db:7000".to_owned(), true); 3]);
 }
 
 #[synod_slow::slow]

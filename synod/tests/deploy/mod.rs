@@ -9,6 +9,7 @@ mod joins;
 mod limits;
 #[cfg(target_os = "linux")]
 mod memory;
+mod mistakes;
 mod restores;
 mod roles;
 mod tls;

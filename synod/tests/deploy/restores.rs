@@ -13,7 +13,7 @@ use super::{PROTOCOLS, Sum, SumNode, Total, pass, soon};
 use crate::support::free_address;
 
 /// A cluster of three with the sum 5, and a directory with its `backup`.
-async fn backed_up(protocol: Protocol) -> (Vec<Host>, Vec<SumNode>, TempDir) {
+pub(super) async fn backed_up(protocol: Protocol) -> (Vec<Host>, Vec<SumNode>, TempDir) {
     let (hosts, directory) = (hosts_with(protocol, 3), tempfile::tempdir().unwrap());
     let nodes = running(hosts.iter().map(Host::bootstrap)).await;
     nodes[0].call(&5).await.unwrap();
@@ -22,7 +22,7 @@ async fn backed_up(protocol: Protocol) -> (Vec<Host>, Vec<SumNode>, TempDir) {
     (hosts, nodes, directory)
 }
 
-async fn restore(hosts: &mut [Host], directory: &TempDir) {
+pub(super) async fn restore(hosts: &mut [Host], directory: &TempDir) {
     for host in hosts {
         host.wipe();
         host.builder().restore(directory.path().join("backup")).await.unwrap();

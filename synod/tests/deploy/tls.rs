@@ -1,17 +1,21 @@
 //! Clusters with mutual TLS, and who gets in.
 
+use std::io;
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 use metrics_exporter_prometheus::PrometheusBuilder;
+use synod::testing::MemoryNetwork;
 use synod::{
     Authority, ChangeError, MemoryStorage, Registers, Remote, Role, Start, Tls, TlsMode, WatchError,
 };
 use synod_kit::Wait;
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{FOREVER, Sum, SumNode, Total, assert_says, builder, pass, soon};
-use crate::support::single;
+use crate::support::{Hosts, single};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -249,4 +253,55 @@ async fn groups_use_the_certificates_the_host_names_and_the_roles() {
     admin.groups().restore("a", &backup, |_, _| ()).await.unwrap();
     assert_eq!(reader.open::<Sum>("a").await.unwrap().ask(&Total).await, Ok(2));
     assert_says(Remote::connect(&peers).groups().list().await.unwrap_err(), "requires TLS");
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_refused_its_renewed_certificate_cannot_stop() {
+    let (pki, hosts, mut nodes) = (Pki::new(), Hosts::in_memory(&MemoryNetwork::new(), |_| ()), Vec::new());
+    let start =
+        async |at, tls| soon(hosts.builder(at, Sum(0)).tls(tls).start(hosts.entry(at))).await.unwrap();
+    for at in 0..3 {
+        nodes.push(start(at, pki.tls(&format!("node-{at}"), Role::Peer)).await);
+    }
+    let expired = pki.issue("node-2", Role::Peer, SystemTime::now() - 2 * DAY..SystemTime::now() - DAY, &pki);
+    assert_says(nodes[0].admin().can_stop(&[3]).await.unwrap_err(), "certificate");
+    nodes[0].admin().can_stop(&[2]).await.unwrap();
+    nodes[2].stop().await;
+    assert_says(start(2, expired).await.check_ready().await.unwrap_err(), "node-2-peer.pem");
+}
+
+/// A host that is so busy that each TLS handshake takes six seconds.
+struct Busy(MemoryNetwork);
+
+#[async_trait::async_trait]
+impl synod::Network for Busy {
+    async fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn synod::Listener>> {
+        self.0.listen(address).await
+    }
+
+    async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn synod::Stream>> {
+        let (mut stream, (near, mut far)) = (self.0.connect(address).await?, tokio::io::duplex(1 << 16));
+        tokio::spawn(async move {
+            stream.write_u8(far.read_u8().await?).await?;
+            pass(Duration::from_secs(6)).await;
+            tokio::io::copy_bidirectional(&mut stream, &mut far).await
+        });
+        Ok(Box::new(near))
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn nodes_start_although_handshakes_are_slow() {
+    let (pki, hosts) = (Pki::new(), Hosts::in_memory(&MemoryNetwork::new(), |_| ()));
+    let tls = pki.tls("node", Role::Peer);
+    let start = |at: usize| {
+        let builder = hosts.builder(at, Sum(0)).network(Busy(hosts.networks[at].clone())).tls(tls.clone());
+        builder.options(|it| it.driver.fast_service = true).bootstrap(&hosts.addresses[..3])
+    };
+    let nodes =
+        tokio::time::timeout(Duration::from_secs(300), futures_util::future::try_join_all((0..3).map(start)))
+            .await;
+    assert_eq!(nodes.unwrap().unwrap()[1].client().with_timeout(FOREVER).call(&1).await, Ok(1));
 }

@@ -225,3 +225,28 @@ async fn the_syncs_and_snapshots_of_all_groups_count_for_their_node() {
     pass(SETTLE).await;
     assert_eq!(scraper.of(0, "synod_group_replicas_diverged"), 0.0);
 }
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn other_groups_report_their_elections_their_lag_and_a_hanging_disk() {
+    let build = |storage| Node::builder(storage, Sum(0)).group_kind("sum", Sum::default);
+    let (cluster, scraper) = (simulate(3, build).await, Scraper::new());
+    let _recorder = set_default_local_recorder(&scraper.0);
+    cluster.node(0).groups().create("a", "sum").await.unwrap();
+    let client = cluster.node(0).groups().open::<Sum>("a").await.unwrap();
+    client.call(&1).await.unwrap();
+    pass(SETTLE).await;
+    let lag = || (0..3).map(|at| scraper.of(at, "synod_group_follower_lag_entries")).sum::<f64>();
+    assert_eq!((scraper.of(2, "synod_group_leader_changes_total"), lag()), (1.0, 0.0));
+
+    cluster.storage(2).set_sync_time(Duration::from_secs(3600));
+    for _ in 0..5 {
+        client.call(&1).await.unwrap();
+    }
+    pass(SETTLE).await;
+    assert!(lag() >= 5.0, "{}", lag());
+    let hangs = |node| {
+        value(&scraper.0.handle().render(), "synod_problem", &[("node", node), ("cause", "sync_overdue")])
+    };
+    assert_eq!(["1", "3"].map(hangs), [0.0, 1.0]);
+}

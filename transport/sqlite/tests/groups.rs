@@ -235,3 +235,17 @@ async fn an_endless_query_holds_up_nothing_and_ends_with_its_caller() {
         assert_eq!(client.ask(&Select("SELECT count(*) FROM posts".into())).await.unwrap().unwrap(), "1");
     }
 }
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_dump_next_to_a_database_outlasts_its_replica() {
+    let hosts = hosts();
+    let node = start::<Failing>(&hosts, 0).await;
+    open::<Failing>(&hosts, Some("other")).await.call(&post(0, "text")).await.unwrap();
+    let directory = hosts.path("0/replica-state/group-1-1");
+    std::fs::write(directory.join("state.sqlite.dump"), "dump").unwrap();
+    node.groups().delete("other").await.unwrap();
+    until(async || !directory.exists()).await;
+    let kept = directory.with_extension("orphan-1").read_dir().unwrap().map(|it| it.unwrap().file_name());
+    assert_eq!(Vec::from_iter(kept), ["state.sqlite.dump"]);
+}

@@ -103,7 +103,7 @@ synod_plant::faults! {
 
     /// A damaged node empties its log, and continues under its old id.
     KeepIdentity = "keep-identity" breaks "a node never votes on what it has lost"
-        edit("cluster::repair::set_aside", "location.clear(&[PEERS, JOINING])", "location.clear(&[PEERS, JOINING, \"node\"])");
+        edit("cluster::repair::set_aside", "Files::Default(&location, &[PEERS, JOINING])", "Files::Default(&location, &[PEERS, JOINING, \"node\"])");
 
     /// A repair leaves a directory that counts as empty.
     JoinUnrecorded = "join-unrecorded" breaks "a damaged node never creates a cluster"
@@ -111,7 +111,7 @@ synod_plant::faults! {
 
     /// A damaged node gives up its files as soon as it finds no quorum.
     RepairAlone = "repair-alone" breaks "files stay until an intact quorum is reachable"
-        edit("cluster::repair::run", "sleep(PAUSE).await", "self.location.clear(&[PEERS, \"node\"]).map_err(StoreError::from)?; sleep(PAUSE).await");
+        edit("cluster::repair::run", "sleep(PAUSE).await", "self.location.clear(&[PEERS, \"node\"]).map_err(synod_transport::store::StoreError::from)?; sleep(PAUSE).await");
 
     /// A leader stops if it can't read what a follower needs.
     DamageIsFatal = "damage-is-fatal" breaks "a running node survives damage"
@@ -135,7 +135,7 @@ synod_plant::faults! {
 
     /// A leader with a full disk stays the leader.
     LeadWhenFull = "lead-when-full" breaks "a quorum with room takes writes"
-        edit("replica::upkeep::full::hand_over", "group.require_leader().is_ok()", "false");
+        edit("replica::upkeep::handover::while_unable", "hand_over(upkeep, set, cause).await", "()");
 
     /// Takes part without asking whether its data directory is a copy.
     NoIntroduction = "no-introduction" breaks "a copy is refused"
@@ -193,7 +193,19 @@ synod_plant::faults! {
 
     /// Lets an operator stop a node whichever groups need it.
     UncheckedStop = "unchecked-stop" breaks "an operator who asks first loses no group"
-        edit("services::redundancy::can_stop", "require_unneeded(&survey.census, &nodes, Doubt::Distrust)", "Ok(())");
+        edit("services::redundancy::can_stop", "require_unneeded(&survey.census, &nodes, Doubt::Distrust)?", "return Ok(Response::Done(Bytes::new()))");
+
+    /// Lets an operator stop a node as long as the others answer.
+    StopBesideSickDisk = "stop-beside-sick-disk" breaks "writes go on after a permitted stop"
+        edit("services::redundancy::can_stop", "self.require_health(&survey.census, &nodes).await", "Ok::<(), Response>(())");
+
+    /// Takes an idle disk for a healthy one.
+    NoCheckup = "no-checkup" breaks "writes go on after a permitted stop"
+        edit("services::redundancy::require_health", "Depth::Checkup { committed: self.group.handle.status().commit_index.get() }", "Depth::Patient");
+
+    /// A cluster goes on next to one that has been serving for longer.
+    NeverYield = "never-yield" breaks "two clusters never both keep serving"
+        edit("replica::group::claims::judge", "rank(&other) < rank(own)", "false");
 
     /// An operator's removal skips the safety check.
     UncheckedRemoval = "unchecked-removal" breaks "a removal loses no group"

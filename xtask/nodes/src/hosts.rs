@@ -191,3 +191,12 @@ pub(crate) async fn eventually(check: impl AsyncFnMut() -> Result<()>) -> Result
 pub(crate) fn address(at: usize) -> SocketAddr {
     (Ipv4Addr::from_bits(127 << 24 | u32::try_from(at + 1).unwrap_or(0)), 7000).into()
 }
+
+/// Runs a simulation in paused time.
+pub(crate) fn block_on<T>(seed: u64, simulate: impl AsyncFnOnce(u64) -> Result<T>) -> Result<T> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_time().start_paused(true);
+    #[cfg(tokio_unstable)]
+    runtime.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+    runtime.build()?.block_on(simulate(seed))
+}

@@ -7,6 +7,7 @@ mod groups;
 mod history;
 mod hosts;
 mod ledger;
+mod mistakes;
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
 mod planted {
     include!(concat!(env!("OUT_DIR"), "/planted.rs"));
@@ -23,6 +24,7 @@ use std::ops::Range;
 use clap::ValueEnum as _;
 use episodes::Episode;
 pub use fault::Fault;
+use hosts::block_on;
 pub use synod_service::Fault as ServiceFault;
 
 /// The faults of `synod-service` that the simulation with timers must find.
@@ -49,6 +51,8 @@ pub enum Simulation {
     Preference,
     /// Timers and local errors.
     Timers,
+    /// An operator who makes mistakes.
+    Mistakes,
 }
 
 impl Simulation {
@@ -60,6 +64,7 @@ impl Simulation {
         let outcome = match self {
             Self::Plain => block_on(seed, episodes::simulate),
             Self::Timers => block_on(seed, timers::simulate),
+            Self::Mistakes => block_on(seed, mistakes::simulate),
             Self::Groups | Self::Preference => {
                 let (gauges, preferred_hosts) =
                     (groups::Gauges::default(), if self == Self::Groups { 0 } else { 2 });
@@ -75,6 +80,9 @@ impl Simulation {
         match groups::Episode::revealing(fault) {
             Some(_) => Self::Groups,
             None if fault == Fault::ForeignDatabase => Self::Timers,
+            None if matches!(fault, Fault::StopBesideSickDisk | Fault::NoCheckup | Fault::NeverYield) => {
+                Self::Mistakes
+            }
             None => Self::Plain,
         }
     }
@@ -98,7 +106,7 @@ pub fn find(fault: Fault, seeds: Range<u64>) -> Option<(u64, String)> {
             groups::Episode::first_of(*seed) == episode
                 && groups::Episode::has_autopilot(*seed) == needs_autopilot
         }
-        None => simulation == Simulation::Timers || Episode::first_of(*seed) == Episode::revealing(fault),
+        None => simulation != Simulation::Plain || Episode::first_of(*seed) == Episode::revealing(fault),
     };
     simulation.find(fault::FIRST + fault as u32, seeds.filter(is_promising))
 }
@@ -106,12 +114,4 @@ pub fn find(fault: Fault, seeds: Range<u64>) -> Option<(u64, String)> {
 /// Like [`find`], in the simulation with timers.
 pub fn find_with_timers(fault: ServiceFault, seeds: Range<u64>) -> Option<(u64, String)> {
     Simulation::Timers.find(fault as u32, seeds)
-}
-
-fn block_on(seed: u64, simulate: impl AsyncFnOnce(u64) -> anyhow::Result<Report>) -> anyhow::Result<Report> {
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime.enable_time().start_paused(true);
-    #[cfg(tokio_unstable)]
-    runtime.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
-    runtime.build()?.block_on(simulate(seed))
 }

@@ -21,6 +21,9 @@ struct Flags {
     /// Simulate timers, failing databases and wrong wall clocks. With --faults: plant only their faults.
     #[arg(long, conflicts_with_all = ["groups", "only"])]
     timers: bool,
+    /// Simulate an operator who makes mistakes. With --faults: plant only the faults that this reveals.
+    #[arg(long, conflicts_with_all = ["groups", "timers"])]
+    mistakes: bool,
     /// How many threads run seeds. Default: one for each core.
     #[arg(long)]
     jobs: Option<NonZero<usize>>,
@@ -47,6 +50,7 @@ impl Flags {
         match (self.groups, self.timers) {
             (true, _) => (Simulation::Groups, " --groups"),
             (_, true) => (Simulation::Timers, " --timers"),
+            _ if self.mistakes => (Simulation::Mistakes, " --mistakes"),
             _ => (Simulation::Plain, ""),
         }
     }
@@ -85,7 +89,8 @@ fn plant(flags: &Flags) -> bool {
         false => flags.only.contains(fault),
     };
     let of_node = Fault::ALL.iter().filter(is_chosen).map(|it| (it.name(), find(*it, 0..flags.seeds)));
-    let of_service = TIMER_FAULTS.iter().filter(|_| !flags.groups && flags.only.is_empty());
+    let of_service =
+        TIMER_FAULTS.iter().filter(|_| !flags.groups && !flags.mistakes && flags.only.is_empty());
     let (mut found, mut all) = (0, 0);
     for (name, outcome) in
         of_node.chain(of_service.map(|it| (it.name(), find_with_timers(*it, 0..flags.seeds))))

@@ -13,9 +13,8 @@ pub(super) fn read(path: &Path) -> Result<Config, ConfigError> {
     let unreadable = |error| ConfigError::Read { path: path.to_owned(), error };
     let invalid = |line, problem| ConfigError::File { path: path.to_owned(), line, problem };
     let bytes = read_limited(path).map_err(unreadable)?;
-    let text = decode(&bytes).map_err(|valid| {
-        invalid(valid.split('\n').count(), "the encoding is invalid; save the file as UTF-8".to_owned())
-    })?;
+    let text = decode(&bytes)
+        .map_err(|line| invalid(line, "the encoding is invalid; save the file as UTF-8".to_owned()))?;
     // TOML has no use for a lone CR, so it can only end a line.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     // Report only the parser's message. Its full error prints the offending line, which may contain a secret.
@@ -52,8 +51,8 @@ fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark. The error is the text before the first invalid byte.
-fn decode(bytes: &[u8]) -> Result<String, String> {
+/// Decodes UTF-8, or UTF-16 with a byte order mark. The error is the line of the first invalid byte.
+fn decode(bytes: &[u8]) -> Result<String, usize> {
     let (text, is_whole) = match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
@@ -64,9 +63,9 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
     };
     // NUL means UTF-16 without a byte order mark, UTF-32, or no text at all.
     match text.split_once('\0') {
-        Some((valid, _)) => Err(valid.to_owned()),
+        Some((valid, _)) => Err(valid.split('\n').count()),
         None if is_whole => Ok(text),
-        None => Err(text),
+        None => Err(text.split('\n').count()),
     }
 }
 

@@ -43,6 +43,7 @@ impl Serialize for Config {
             max_log_bytes: self.groups.max_log_bytes,
             max_moves: self.groups.max_moves,
             replace_after: duration(self.groups.replace_after),
+            use_node_protocol: self.groups.use_node_protocol,
         };
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("data", &self.data)?;
@@ -54,6 +55,8 @@ impl Serialize for Config {
         map.serialize_entry("election_timeout", &duration(self.election_timeout))?;
         map.serialize_entry("heartbeat_interval", &duration(self.heartbeat_interval))?;
         map.serialize_entry("votes", &self.votes)?;
+        map.serialize_entry("join_only", &self.join_only)?;
+        map.serialize_entry("max_lock_ttl", &self.max_lock_ttl.map(duration))?;
         map.serialize_entry("allow_plaintext", &self.allow_plaintext)?;
         map.serialize_entry("tls", &self.tls)?;
         map.serialize_entry("limits", &limits)?;
@@ -84,6 +87,7 @@ struct Groups<'a> {
     max_log_bytes: u64,
     max_moves: usize,
     replace_after: String,
+    use_node_protocol: bool,
 }
 
 /// Deserializes the name of an entry in the given section, and returns its full key, such as `tls.cert`.

@@ -1,8 +1,10 @@
 //! The names of the settings, and suggestions for names that are almost right.
 
+use super::value::Invalid;
+
 pub(super) const SECTIONS: [&str; 5] = ["tls", "limits", "disk", "groups", "leader"];
 
-pub(super) const KEYS: [&str; 34] = [
+pub(super) const KEYS: [&str; 37] = [
     "data",
     "listen",
     "advertise",
@@ -12,6 +14,8 @@ pub(super) const KEYS: [&str; 34] = [
     "election_timeout",
     "heartbeat_interval",
     "votes",
+    "join_only",
+    "max_lock_ttl",
     "allow_plaintext",
     "tls.secret_file",
     "tls.cert",
@@ -34,6 +38,7 @@ pub(super) const KEYS: [&str; 34] = [
     "groups.max_log_bytes",
     "groups.max_moves",
     "groups.replace_after",
+    "groups.use_node_protocol",
     "leader.priority",
     "leader.nodes",
     "leader.zones",
@@ -64,9 +69,11 @@ impl Variable {
         let is_meant = |key: &&str| {
             !key.contains('.') || strsim::osa_distance(&rest.to_ascii_lowercase(), split(key).1) != 1
         };
-        // Match `[leader]` keys only with up to two typos. Programs may have used `SYNOD_LEADER` or `SYNOD_NODES` before that section existed.
+        // Match later keys only with up to two typos. Programs may have used `SYNOD_LEADER` or `SYNOD_JOIN` before those existed.
         let is_candidate = |key: &&str| {
-            split(key).0 != "leader" || strsim::osa_distance(&name.to_ascii_uppercase(), &variable(key)) <= 2
+            let is_later = split(key).0 == "leader"
+                || matches!(split(key).1, "join_only" | "max_lock_ttl" | "use_node_protocol");
+            !is_later || strsim::osa_distance(&name.to_ascii_uppercase(), &variable(key)) <= 2
         };
         match closest(rest, KEYS.into_iter().filter(is_candidate)).filter(is_meant) {
             Some(key) => Self::Misspelt(format!("unknown variable; did you mean {}?", variable(key))),
@@ -80,7 +87,7 @@ impl Variable {
 }
 
 /// The key or section with this name. `section` is empty at the top level.
-pub(super) fn find(section: &str, name: &str) -> Result<&'static str, String> {
+pub(super) fn find(section: &str, name: &str) -> Result<&'static str, Invalid> {
     let all = || KEYS.into_iter().chain(SECTIONS);
     let full = if section.is_empty() { name.to_owned() } else { format!("{section}.{name}") };
     if let Some(key) = all().find(|key| *key == full) {
@@ -97,7 +104,11 @@ pub(super) fn find(section: &str, name: &str) -> Result<&'static str, String> {
     };
     let is_word =
         name.len() <= MAX_NAME && name.bytes().all(|it| it.is_ascii_alphabetic() || b"_-".contains(&it));
-    Err(if is_word { format!("unknown key `{full}`; {hint}") } else { format!("unknown key; {hint}") })
+    Err(Invalid::UnknownKey(if is_word {
+        format!("unknown key `{full}`; {hint}")
+    } else {
+        format!("unknown key; {hint}")
+    }))
 }
 
 /// The section and the name in it.

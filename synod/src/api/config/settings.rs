@@ -7,7 +7,7 @@ use std::time::Duration;
 use synod_tcp::{Tls, TlsMode};
 
 use super::error::ConfigError;
-use super::value::Value;
+use super::value::{Invalid, Value};
 use crate::base::limits::Limits;
 use crate::base::options::groups::GroupOptions;
 use crate::base::options::{DiskOptions, NodeOptions};
@@ -41,6 +41,8 @@ pub struct Config {
     pub(super) election_timeout: Duration,
     pub(super) heartbeat_interval: Duration,
     pub(super) votes: bool,
+    pub(super) join_only: bool,
+    pub(super) max_lock_ttl: Option<Duration>,
     /// Invariant: `None` without the feature `tls`.
     pub(super) tls: Option<TlsSettings>,
     pub(super) limits: Limits,
@@ -87,6 +89,8 @@ impl Default for Config {
             election_timeout: options.consensus.election_timeout,
             heartbeat_interval: options.consensus.heartbeat_interval,
             votes: options.votes,
+            join_only: options.join_only,
+            max_lock_ttl: options.max_lock_ttl,
             tls: None,
             limits: options.limits,
             request_bytes: options.driver.max_frame_bytes,
@@ -98,7 +102,7 @@ impl Default for Config {
 }
 
 impl Config {
-    pub(super) fn set(&mut self, key: &str, value: Value) -> Result<(), String> {
+    pub(super) fn set(&mut self, key: &str, value: Value) -> Result<(), Invalid> {
         match key {
             "data" => self.data = Some(value.path()?),
             "listen" => self.listen = value.address()?,
@@ -111,6 +115,8 @@ impl Config {
             "election_timeout" => self.election_timeout = value.duration()?,
             "heartbeat_interval" => self.heartbeat_interval = value.duration()?,
             "votes" => self.votes = value.flag()?,
+            "join_only" => self.join_only = value.flag()?,
+            "max_lock_ttl" => self.max_lock_ttl = Some(value.duration()?),
             "allow_plaintext" => self.allow_plaintext = value.flag()?,
             "tls.secret_file" => self.enable_tls()?.secret_file = Some(value.path()?),
             "tls.cert" => self.enable_tls()?.cert = Some(value.path()?),
@@ -138,19 +144,18 @@ impl Config {
             "groups.max_log_bytes" => self.groups.max_log_bytes = value.disk_size(1 << 20..=1 << 40)?,
             "groups.max_moves" => self.groups.max_moves = value.count(0)?,
             "groups.replace_after" => self.groups.replace_after = value.duration()?,
+            "groups.use_node_protocol" => self.groups.use_node_protocol = value.flag()?,
             "leader.priority" => self.leader.priority = value.priority()?,
             "leader.nodes" => self.leader.nodes = value.words()?,
             "leader.zones" => self.leader.zones = value.words()?,
-            _ => return Err("expected a section with keys".to_owned()),
+            _ => return Err(Invalid::Expected("a section with keys".to_owned())),
         }
         Ok(())
     }
 
-    pub(super) fn enable_tls(&mut self) -> Result<&mut TlsSettings, String> {
+    pub(super) fn enable_tls(&mut self) -> Result<&mut TlsSettings, Invalid> {
         if cfg!(not(feature = "tls")) {
-            return Err(
-                "this program has no TLS; build it with the Cargo feature `tls` of `synod`".to_owned()
-            );
+            return Err(Invalid::NoTls);
         }
         Ok(self.tls.get_or_insert_default())
     }
@@ -201,7 +206,9 @@ impl TlsSettings {
             }
         };
         let Some(mode) = self.mode.clone() else { return Ok(tls) };
-        Ok(tls.with_mode(Value::Text(mode).choice(MODES).map_err(ConfigError::Inconsistent)?))
+        Ok(tls.with_mode(
+            Value::Text(mode).choice(MODES).map_err(|it| ConfigError::Inconsistent(it.to_string()))?,
+        ))
     }
 
     fn files(&self) -> Result<TlsFiles<'_>, ConfigError> {

@@ -333,3 +333,12 @@ proptest! {
         drop(load(bytes, &[]));
     }
 }
+
+#[test]
+fn a_variable_of_the_program_may_resemble_a_later_key() {
+    let config =
+        load("", &[("SYNOD_JOIN", "db-0:7000"), ("SYNOD_LOCK_TTL", "5"), ("SYNOD_MAX_LOCK_TTL", "1m")])
+            .unwrap();
+    assert_eq!((config.join_only, config.max_lock_ttl), (false, Some(Duration::from_secs(60))));
+    assert!(load("", &[("SYNOD_JOINONLY", "true")]).unwrap_err().contains("SYNOD_JOIN_ONLY?"));
+}

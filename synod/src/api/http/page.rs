@@ -4,7 +4,8 @@ use std::fmt::{self, Display, Formatter, Write as _};
 
 use synod_lease::table::Mode;
 
-use crate::cluster::health::{MemberReport, Report};
+use crate::cluster::readiness::Unready;
+use crate::cluster::report::{MemberReport, Report};
 use crate::locks::LockPage;
 use crate::services::redundancy::survey::{GroupAtRisk, Redundancy};
 
@@ -16,17 +17,18 @@ pub(super) const POLICY: &str = "default-src 'none'; style-src 'sha256-Wgmx1WlQ/
 
 pub(super) struct Page<'a> {
     pub(super) report: &'a Report,
-    pub(super) readiness: &'a Result<(), String>,
+    pub(super) readiness: &'a Result<(), Unready>,
 }
 
 impl Display for Page<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Report { status, members, locks, groups } = self.report;
+        let Report { status, problems, members, locks, groups } = self.report;
         head(f, &format!("Synod node {}", status.id))?;
         match self.readiness {
             Ok(()) => writeln!(f, "<p id=readiness><b>Ready</b></p>")?,
-            Err(why) => not_ready(f, why)?,
+            Err(why) => not_ready(f, &why.to_string())?,
         }
+        problems.iter().try_for_each(|it| writeln!(f, "<p class=bad><b>Problem:</b> {}</p>", Text(it)))?;
         let leader = status.leader.map_or_else(|| "none".to_owned(), |id| format!("node {id}"));
         writeln!(f, "<dl><dt>Cluster<dd>{}<dt>Leader<dd id=leader>{leader}", Text(&status.cluster))?;
         writeln!(f, "<dt>Term<dd>{}<dt>Commit index<dd>{}", status.term, status.committed)?;
@@ -37,13 +39,13 @@ impl Display for Page<'_> {
         writeln!(f, "</table>")?;
         match groups {
             Some(Ok(groups)) => Self::groups(f, groups)?,
-            Some(Err(why)) => writeln!(f, "<h2>Groups</h2>\n<p>Unknown: {}</p>", Text(why))?,
+            Some(Err(why)) => writeln!(f, "<h2>Groups</h2>\n<p>Unknown: {}</p>", Text(&why.to_string()))?,
             None => {}
         }
         writeln!(f, "<h2>Locks</h2>")?;
         match locks {
             Ok(locks) => self.locks(f, locks),
-            Err(why) => writeln!(f, "<p>Unknown: {}</p>", Text(why)),
+            Err(why) => writeln!(f, "<p>Unknown: {}</p>", Text(&why.to_string())),
         }
     }
 }

@@ -18,7 +18,17 @@ const BUCKETS: [f64; 19] = [
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The recorder that this module has installed, or why it couldn't. This is a static because the `metrics` facade has one recorder per process.
-static INSTALLED: OnceLock<Result<Installed, String>> = OnceLock::new();
+static INSTALLED: OnceLock<Result<Installed, NotInstalled>> = OnceLock::new();
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NotInstalled {
+    #[error(transparent)]
+    Build(#[from] metrics_exporter_prometheus::BuildError),
+    #[error("cannot start the thread of the metrics recorder: {0}")]
+    Thread(std::io::Error),
+    #[error("this process has its own metrics recorder, which gets the metrics of Synod")]
+    Taken,
+}
 
 struct Installed {
     handle: PrometheusHandle,
@@ -38,17 +48,16 @@ pub(super) fn is_foreign() -> bool {
 }
 
 /// The error says why there is nothing to render.
-pub(super) fn render() -> Result<String, &'static String> {
+pub(super) fn render() -> Result<String, &'static NotInstalled> {
     installed().as_ref().map(|installed| installed.handle.render())
 }
 
-fn installed() -> &'static Result<Installed, String> {
+fn installed() -> &'static Result<Installed, NotInstalled> {
     INSTALLED.get_or_init(|| try_install().inspect_err(|why| tracing::info!("not serving /metrics: {why}")))
 }
 
-fn try_install() -> Result<Installed, String> {
-    let recorder =
-        PrometheusBuilder::new().set_buckets(&BUCKETS).map_err(|it| it.to_string())?.build_recorder();
+fn try_install() -> Result<Installed, NotInstalled> {
+    let recorder = PrometheusBuilder::new().set_buckets(&BUCKETS)?.build_recorder();
     let (handle, kept, (upkeep, ended)) = (recorder.handle(), recorder.handle(), mpsc::channel());
     // Run the upkeep on a thread. A task would end with its runtime, while the recorder would go on collecting samples.
     let keep_up = move || {
@@ -57,8 +66,7 @@ fn try_install() -> Result<Installed, String> {
         }
     };
     let thread = std::thread::Builder::new().name("synod-metrics".to_owned()).spawn(keep_up);
-    thread.map_err(|error| format!("cannot start the thread of the metrics recorder: {error}"))?;
-    metrics::set_global_recorder(recorder)
-        .map_err(|_| "this process has its own metrics recorder, which gets the metrics of Synod")?;
+    thread.map_err(NotInstalled::Thread)?;
+    metrics::set_global_recorder(recorder).map_err(|_| NotInstalled::Taken)?;
     Ok(Installed { handle, _upkeep: upkeep })
 }

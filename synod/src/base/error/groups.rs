@@ -14,7 +14,9 @@ pub enum GroupError {
     #[error("{0}")]
     Invalid(String),
     /// The nodes have no such [kind](crate::NodeBuilder::group_kind).
-    #[error("the nodes have no kind of group {0:?}; add it with `NodeBuilder::group_kind`")]
+    #[error(
+        "the nodes have no kind of group {0:?}; `synodctl status` lists their kinds, and their program adds one with `NodeBuilder::group_kind`"
+    )]
     UnknownKind(String),
     /// Too few nodes can take a replica: see [`GroupSpec::replicas`](crate::groups::GroupSpec::replicas).
     #[error(

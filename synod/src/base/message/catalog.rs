@@ -81,10 +81,15 @@ impl GroupSpec {
         Self { replicas: Some(count), ..self }
     }
 
-    /// Sets the consensus protocol. Default: Raft, whichever protocol the default group runs.
+    /// Sets the consensus protocol. Default: Raft, unless the nodes have [`use_node_protocol`](crate::groups::GroupOptions::use_node_protocol).
     #[must_use]
     pub fn protocol(self, protocol: Protocol) -> Self {
         Self { protocol: Some(protocol.to_string()), ..self }
+    }
+
+    /// Takes this protocol unless the spec names one.
+    pub(crate) fn or_protocol(self, protocol: Option<String>) -> Self {
+        Self { protocol: self.protocol.or(protocol), ..self }
     }
 
     /// The spec that would create a group with this definition.
@@ -101,6 +106,7 @@ impl GroupSpec {
         self,
         name: String,
         nodes: usize,
+        node_protocol: &str,
     ) -> Result<(Definition, RangeInclusive<usize>), GroupError> {
         check_name(&name)?;
         let replicas = self.replicas.unwrap_or(DEFAULT_REPLICAS);
@@ -110,7 +116,9 @@ impl GroupSpec {
             )));
         }
         let protocol = self.protocol.unwrap_or_else(|| Protocol::default().to_string());
-        protocol.parse::<Protocol>().map_err(|error| GroupError::Invalid(error.to_string()))?;
+        if protocol != node_protocol {
+            protocol.parse::<Protocol>().map_err(|error| GroupError::Invalid(error.to_string()))?;
+        }
         let first = self.replicas.map_or(nodes.clamp(1, DEFAULT_REPLICAS.into()), usize::from);
         let majority = (1..first).find(|count| is_majority(*count, first));
         let least = majority.filter(|_| self.replicas.is_none()).unwrap_or(first);

@@ -80,6 +80,12 @@ pub struct NodeDetails {
     /// The voters that are [most preferred](crate::NodeOptions::leader_priority) as the leader, healthy or not. Empty without a preference.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub preferred_leaders: Vec<u64>,
+    /// What else is wrong with this node or needs its operator, such as a full disk. Each text has the remedy, unless that is obvious.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<String>,
+    /// Whether a replica on this node can't store or apply commands, or wouldn't return after a restart.
+    #[serde(default)]
+    pub is_unhealthy: bool,
 }
 
 /// The versions that a member runs. A member of release d5204a4 or earlier announces none, so only its id is set.

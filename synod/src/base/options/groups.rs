@@ -23,6 +23,9 @@ pub struct GroupOptions {
     pub max_moves: usize,
     /// For how long a node may be down before its replicas are replaced on other nodes. Default: five minutes.
     pub replace_after: Duration,
+    /// Whether a new group runs the node's protocol instead of Raft, unless its [`GroupSpec`](crate::groups::GroupSpec) names one. Existing groups
+    /// keep theirs. Use the same on all nodes. Default false.
+    pub use_node_protocol: bool,
 }
 
 impl Default for GroupOptions {
@@ -36,6 +39,7 @@ impl Default for GroupOptions {
             max_log_bytes: 256 << 20,
             max_moves: 8,
             replace_after: Duration::from_secs(300),
+            use_node_protocol: false,
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use synod_tcp::Listener;
@@ -11,6 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::route::{Accepted, Routes};
 use crate::net::refusals::Counted;
+use crate::net::security::TLS_TIMEOUT;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A handshake younger than this is never evicted, so a burst of working clients waits in the listener's backlog instead.
@@ -67,11 +69,17 @@ fn victim(open: &[Handshake]) -> Option<(usize, &Handshake)> {
 
 async fn greet(accepted: Accepted, routes: Arc<Routes>) {
     let (from, _counted) = (accepted.1, Counted::connection("handshake"));
-    match timeout(HANDSHAKE_TIMEOUT, routes.route(accepted)).await {
+    let (is_tls, mut limit) = (AtomicBool::new(false), HANDSHAKE_TIMEOUT);
+    let mut route = std::pin::pin!(routes.route(accepted, &is_tls));
+    let mut routed = timeout(limit, &mut route).await;
+    if routed.is_err() && is_tls.load(Relaxed) {
+        (routed, limit) = (timeout(TLS_TIMEOUT - limit, route).await, TLS_TIMEOUT);
+    }
+    match routed {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%from, "a connection has ended during its handshake: {error}"),
         Err(_) => {
-            routes.refusals.note("timeout", from, &format_args!("no handshake within {HANDSHAKE_TIMEOUT:?}"));
+            routes.refusals.note("timeout", from, &format_args!("no handshake within {limit:?}"));
         }
     }
 }

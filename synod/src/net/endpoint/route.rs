@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use synod_tcp::{Refusal, Role, Stream};
@@ -61,9 +62,11 @@ impl Routes {
         *self.clients.lock().unwrap_or_else(PoisonError::into_inner) = Some(listener);
     }
 
-    pub(super) async fn route(&self, (stream, from): Accepted) -> io::Result<()> {
+    /// Sets `is_tls` once the caller has begun a TLS handshake.
+    pub(super) async fn route(&self, (stream, from): Accepted, is_tls: &AtomicBool) -> io::Result<()> {
         let ((mut first, mut stream), mut caller) = (peek(stream).await?, Caller::PLAINTEXT);
         if first == TLS_HANDSHAKE {
+            is_tls.store(true, Relaxed);
             let (inner, known) = self.security.accept(Box::new(stream)).await.inspect_err(|error| {
                 if error.kind() == io::ErrorKind::PermissionDenied {
                     self.refusals.note("tls", from, error);

@@ -54,10 +54,13 @@ pub(super) async fn exchange(
             | Request::ForceRemove { .. }
             | Request::Examine { .. }
             | Request::Beacon(_)
+            | Request::Contest(_)
+            | Request::Yield(_)
             | Request::Details
             | Request::Snapshot { .. }
             | Request::Replica(_)
             | Request::ResetTime
+            | Request::Checkup { .. }
             | Request::InGroup(..)
     ) {
         return (Response::Unsupported(format!("{address} runs an older version")), Some(wire));
@@ -72,4 +75,9 @@ pub(super) async fn exchange(
         Ok(response) => (response, Some(wire)),
         Err(error) => (Response::InDoubt(format!("{address}: {error}")), None),
     }
+}
+
+/// Rewords the advice of releases up to 2078c7b4 to demote a silent voter, which no client can ask for.
+pub(crate) fn with_possible_remedy(why: &str) -> String {
+    why.replace("does not answer; demote it first", "does not answer; start that voter, or remove it first")
 }

@@ -51,10 +51,12 @@ impl Probe {
     }
 
     /// For a [`Request::Describe`]. The error says why there is no description.
-    pub(crate) async fn ask(&mut self, request: Request) -> Result<Description, String> {
-        match self.request(request).await.map_err(|unsent| unsent.why)? {
+    pub(crate) async fn ask(&mut self, request: Request) -> Result<Description, Unsent> {
+        match self.request(request).await? {
             Response::Description(description) => Ok(*description),
-            response => Err(format!("{}: {response}", self.target)),
+            response => {
+                Err(Unsent { kind: io::ErrorKind::Other, why: format!("{}: {response}", self.target) })
+            }
         }
     }
 }

@@ -18,11 +18,10 @@ use super::Rpc;
 use super::connection::{Connection, Unsent, WhenIdle};
 use super::dial::{Target, is_permanent};
 use super::known::Known;
+use super::route::{Lesson, Path, follow, hop};
 use crate::base::message::{Greeting, Request, Response};
 use crate::base::retry::Retry;
 
-/// How many nodes one attempt may go to, following redirects or refused connections.
-const MAX_HOPS: usize = 4;
 /// For how long a watch retries unavailable nodes, which may still have the changes that the other nodes have dropped.
 const MISSED_GRACE: Duration = Duration::from_secs(3);
 /// How long the first request waits for the other seeds, once one has answered.
@@ -144,23 +143,6 @@ impl Router {
         Err(Response::Refused(conflict))
     }
 
-    /// See [`Rpc::request_via`].
-    async fn request_once(&self, node: Option<&Target>, request: Request) -> Response {
-        let Some(target) = node.cloned().or_else(|| lock(&self.known).next(true)) else { return no_node() };
-        let response = self.send(&target, request).await.unwrap_or_else(|it| self.not_sent(&target, it));
-        match response {
-            Response::NotDone(_) | Response::InDoubt(_) if node.is_none() => lock(&self.known).avoid(&target),
-            Response::Done(_) if node.is_none() => {
-                lock(&self.known).preferred.get_or_insert_with(|| target.clone());
-            }
-            _ => {}
-        }
-        match self.leader_in(&response, &target) {
-            Some(Target::Address(address)) => Response::Redirect(address),
-            _ => response,
-        }
-    }
-
     /// Where this response of `from` redirects to.
     fn leader_in(&self, response: &Response, from: &Target) -> Option<Target> {
         let (address, leader) = match response {
@@ -249,7 +231,12 @@ impl Router {
 #[async_trait]
 impl Rpc for Router {
     fn request_via<'a>(&'a self, node: Option<&'a Target>, request: Request) -> BoxFuture<'a, Response> {
-        Box::pin(self.request_once(node, request))
+        Box::pin(async move {
+            match node {
+                Some(_) => self.send_to(node, request).await.0,
+                None => hop(self, &request).await.0,
+            }
+        })
     }
 
     async fn request(&self, request: Request) -> Response {
@@ -265,46 +252,37 @@ impl Rpc for Router {
             // Boxed, so that this future stays small.
             return Box::pin(self.watch(request)).await;
         }
-        let is_routed = !request.is_for_one_node();
-        let mut response = no_node();
-        for _ in 0..MAX_HOPS {
-            let Some(target) = lock(&self.known).next(is_routed) else { break };
-            let mut abandoned =
-                Abandoned(matches!(request, Request::Query(_)).then_some((&self.known, &target)));
-            let sent = self.send(&target, request.clone()).await;
-            abandoned.0 = None;
-            drop(abandoned);
-            // After these failures, try the next node at once: they take no time, and another node may be able to answer.
-            let is_quick = sent.as_ref().is_err_and(|it| {
-                use io::ErrorKind::{ConnectionRefused, NotConnected, ResourceBusy};
-                matches!(it.kind, ConnectionRefused | NotConnected | ResourceBusy)
-            });
-            response = sent.unwrap_or_else(|unsent| self.not_sent(&target, unsent));
-            if let Some(leader) = self.leader_in(&response, &target) {
-                lock(&self.known).preferred = Some(leader);
-                response = Response::NotDone("the nodes don't agree on who leads".to_owned());
-                continue;
-            }
-            match response {
-                Response::NotDone(_) | Response::InDoubt(_) => lock(&self.known).avoid(&target),
-                Response::Done(_) if is_routed => drop(lock(&self.known).preferred.get_or_insert(target)),
-                _ => {}
-            }
-            if !is_quick {
-                break;
-            }
-        }
-        response
+        follow(self, request).await
     }
 }
 
-/// A guard for a read. If the caller gives up, the next read goes to another node, because this node may be alive but far behind.
-struct Abandoned<'a>(Option<(&'a Arc<Mutex<Known>>, &'a Target)>);
+impl Path for Router {
+    fn choose(&self, request: &Request) -> Option<Target> {
+        lock(&self.known).next(!request.is_for_one_node())
+    }
 
-impl Drop for Abandoned<'_> {
-    fn drop(&mut self) {
-        if let Some((known, target)) = self.0 {
-            lock(known).avoid(target);
+    fn learn(&self, request: &Request, lesson: Lesson<'_>) {
+        let mut known = lock(&self.known);
+        match lesson {
+            Lesson::Leads(node) => known.preferred = Some(node),
+            Lesson::Answers(node) if known.preferred.is_none() && !request.is_for_one_node() => {
+                known.preferred = Some(node.clone());
+            }
+            Lesson::Answers(_) => {}
+            Lesson::Fails(node) => known.avoid(node),
+        }
+    }
+
+    async fn send_to(&self, node: Option<&Target>, request: Request) -> (Response, bool) {
+        use io::ErrorKind::{ConnectionRefused, NotConnected, ResourceBusy};
+        let Some(node) = node else { return (no_node(), false) };
+        let sent = self.send(node, request).await;
+        let is_quick =
+            sent.as_ref().is_err_and(|it| matches!(it.kind, ConnectionRefused | NotConnected | ResourceBusy));
+        let response = sent.unwrap_or_else(|unsent| self.not_sent(node, unsent));
+        match self.leader_in(&response, node) {
+            Some(Target::Address(address)) => (Response::Redirect(address), false),
+            _ => (response, is_quick),
         }
     }
 }

@@ -1,127 +1,41 @@
 //! Forces replicas of any group to take a snapshot and purge their log, which frees space and gets rid of damage.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryFutureExt as _};
 use synod_node::{Handle, SnapshotError};
 use synod_service::internal::Feed;
-use synod_transport::ids::NodeId;
 use synod_transport::store::SnapshotMeta;
-use tokio::sync::Notify;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::garbage::{self, Due, Policy, Schedule, Usage};
 use crate::base::environment::Environment;
 use crate::replica::erased::AnyService;
-use crate::storage::scrub::{Integrity, Reports};
-use crate::storage::{Latest, Log, Snapshots};
+use crate::replica::observed::{Operate, View};
+use crate::replica::stored::Stored;
 
 /// How many forced snapshots may be in progress. Each can hold a copy of a state.
 const MAX_SNAPSHOTS: usize = 4;
 /// After this many election timeouts, the next replica gets its turn, because the application may hang. The snapshot goes on.
 const SNAPSHOT_TIMEOUTS: u32 = 30;
 
-/// What a replica's protocol and stores share with the upkeep.
-pub(crate) struct Stored {
-    /// Zero for the default group.
-    pub(super) group: u64,
-    /// How many entries usually stay behind a snapshot.
-    keep_entries: u64,
-    /// The next purge removes all entries up to this index, regardless of `keep_entries`.
-    purge_through: AtomicU64,
-    /// The highest `purge_through` for which a snapshot has been taken.
-    purged: AtomicU64,
-    latest: Arc<Latest>,
-    /// When the replica measures its state to find garbage. The first call of `Maintained::garbage` creates it.
-    schedule: Mutex<Option<Schedule>>,
-    pub(super) log: Integrity,
-    pub(super) snapshot: Integrity,
-    pub(super) reports: Arc<Reports>,
-    /// While the replica is stalled: the voters that aren't. `None` until they were asked.
-    successors: Mutex<Option<Vec<NodeId>>>,
-    /// When it has last asked for a comparison before the regular one.
-    compared_early: Mutex<Option<Instant>>,
-    /// Why the replica was told to stop.
-    pub(crate) reason: Arc<OnceLock<String>>,
-}
-
-impl Stored {
-    /// From now on, the stores raise the alarm when a read meets damage.
-    pub(crate) fn new(
-        group: u64,
-        (log, snapshots): (&mut Log, &mut Snapshots),
-        keep_entries: u64,
-        alarm: Arc<Notify>,
-    ) -> Arc<Self> {
-        let reports = Arc::new(Reports { alarm, unreadable: 0.into() });
-        let [log, snapshot] = [&mut log.integrity, &mut snapshots.integrity].map(|integrity| {
-            integrity.reports = Some(Arc::clone(&reports));
-            integrity.clone()
-        });
-        let ((purge_through, purged, reason, schedule, successors, compared_early), latest) =
-            (Default::default(), Arc::clone(&snapshots.latest));
-        Arc::new(Self {
-            group,
-            keep_entries,
-            purge_through,
-            purged,
-            latest,
-            schedule,
-            log,
-            snapshot,
-            reports,
-            successors,
-            compared_early,
-            reason,
-        })
-    }
-
-    /// The length of the latest snapshot.
-    pub(crate) fn snapshot_bytes(&self) -> u64 {
-        self.latest.len.load(Relaxed)
-    }
-
-    /// The last index of the latest snapshot.
-    pub(crate) fn snapshot_index(&self) -> u64 {
-        self.latest.index.load(Relaxed)
-    }
-
-    pub(crate) fn successors(&self) -> Option<Vec<NodeId>> {
-        self.successors.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    pub(crate) fn set_successors(&self, voters: Option<Vec<NodeId>>) {
-        *self.successors.lock().unwrap_or_else(PoisonError::into_inner) = voters;
-    }
-
-    /// Whether the last early comparison was at least this long ago.
-    pub(crate) fn may_compare_early(&self, interval: Duration) -> bool {
-        self.compared_early
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .is_none_or(|at| at.elapsed() >= interval)
-    }
-
-    pub(crate) fn note_early_comparison(&self) {
-        *self.compared_early.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
-    }
-
-    /// How many entries the protocol keeps behind this snapshot.
-    pub(crate) fn entries_behind(&self, snapshot: &SnapshotMeta) -> u64 {
-        self.keep_entries.min(snapshot.at.index.get().saturating_sub(self.purge_through.load(Relaxed)))
-    }
-}
-
-/// A running replica of any group, as the upkeep sees it.
+/// A running replica of any group.
 #[derive(Clone)]
-pub(crate) struct Maintained {
+pub(crate) struct LocalReplica {
     pub(crate) handle: Handle<AnyService>,
     pub(crate) stored: Arc<Stored>,
+    pub(crate) view: watch::Receiver<View>,
+    pub(crate) control: Arc<dyn Operate>,
 }
 
-impl Maintained {
+impl LocalReplica {
+    pub(crate) fn leads(&self) -> bool {
+        self.view.borrow().standing.situation.is_some()
+    }
+
     /// Whether the log may still contain an applied entry.
     pub(crate) fn can_purge(&self) -> bool {
         self.handle.status().applied_index.get() > self.stored.purged.load(Relaxed)
@@ -172,34 +86,17 @@ impl Maintained {
     }
 }
 
-/// [Compacts](Maintained::compact) replicas, a few at a time.
-pub(crate) async fn compact_all(replicas: Vec<(Maintained, bool)>, election_timeout: Duration) {
-    let each = async |(replica, purges_all): (Maintained, bool)| {
+/// [Compacts](LocalReplica::compact) replicas, a few at a time.
+pub(crate) async fn compact_all(replicas: Vec<(LocalReplica, bool)>, election_timeout: Duration) {
+    let each = move |(replica, purges_all): (LocalReplica, bool)| async move {
         in_time(&replica, election_timeout, replica.compact(purges_all).map_ok(drop)).await;
     };
     futures_util::stream::iter(replicas).for_each_concurrent(MAX_SNAPSHOTS, each).await;
 }
 
-/// Compacts each replica whose encoded state fits into the number of bytes that it is paired with, one replica at a time.
-pub(crate) async fn compact_small(
-    replicas: Vec<(Maintained, u64)>,
-    policy: Policy,
-    (election_timeout, environment): (Duration, &Environment),
-) {
-    for (replica, max_bytes) in replicas {
-        let compact = async {
-            match replica.fits(max_bytes, environment).await {
-                true => replica.compact(policy.purges_all).await.map(drop),
-                false => Ok(()),
-            }
-        };
-        in_time(&replica, election_timeout, compact).await;
-    }
-}
-
 /// Purges the whole logs of replicas for an operator, a few at a time. Returns each group with the length of its snapshot.
-pub(crate) async fn compact_now(replicas: Vec<Maintained>) -> Vec<(u64, Result<u64, SnapshotError>)> {
-    let each = async |replica: Maintained| {
+pub(crate) async fn compact_now(replicas: Vec<LocalReplica>) -> Vec<(u64, Result<u64, SnapshotError>)> {
+    let each = |replica: LocalReplica| async move {
         let len = match replica.can_purge() {
             true => replica.compact(true).await.map(|snapshot| snapshot.len),
             false => Ok(replica.usage().snapshot_bytes),
@@ -209,15 +106,17 @@ pub(crate) async fn compact_now(replicas: Vec<Maintained>) -> Vec<(u64, Result<u
     futures_util::stream::iter(replicas).map(each).buffer_unordered(MAX_SNAPSHOTS).collect().await
 }
 
-async fn in_time(
-    replica: &Maintained,
+/// Returns whether the snapshot has succeeded in time.
+pub(super) async fn in_time(
+    replica: &LocalReplica,
     election_timeout: Duration,
     snapshot: impl Future<Output = Result<(), SnapshotError>>,
-) {
+) -> bool {
     let (group, timeout) = (replica.stored.group, election_timeout.saturating_mul(SNAPSHOT_TIMEOUTS));
     match tokio::time::timeout(timeout, snapshot).await {
-        Ok(Ok(())) => {}
+        Ok(Ok(())) => return true,
         Ok(Err(error)) => tracing::warn!(group, %error, "cannot take a snapshot yet"),
         Err(_) => tracing::warn!(group, "a snapshot takes longer than {timeout:?}"),
     }
+    false
 }

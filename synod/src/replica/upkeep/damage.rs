@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::compaction::{Maintained, compact_all};
+use super::compaction::{LocalReplica, compact_all};
 use super::{ReplicaSet, Upkeep};
 use crate::base::metrics::{SCRUB_BYTES, SCRUB_PASSES};
 use crate::replica::group::DefaultReplica;
@@ -121,7 +121,7 @@ struct Findings {
     in_logs: Vec<Damage>,
     in_snapshots: Vec<Damage>,
     /// The replicas that the damage affects, each with whether its own snapshot is damaged.
-    affected: Vec<(Maintained, bool)>,
+    affected: Vec<(LocalReplica, bool)>,
 }
 
 impl ReplicaSet {
@@ -145,7 +145,7 @@ impl ReplicaSet {
 /// Whether this replica leads, and has made no progress for too long while it can't read an unapplied entry for its followers. No snapshot can
 /// replace an unapplied entry, so only another leader helps. `stuck` has, by group, the applied index at the first failed read, and the time.
 fn is_stuck(
-    replica: &Maintained,
+    replica: &LocalReplica,
     stuck: &mut BTreeMap<u64, (LogIndex, Instant)>,
     election_timeout: Duration,
 ) -> bool {
@@ -162,7 +162,7 @@ fn is_stuck(
 }
 
 /// Records the reason, and asks the replica to stop. Its application may be busy, so this doesn't wait.
-fn stop(replica: &Maintained, damage: &Damage) {
+fn stop(replica: &LocalReplica, damage: &Damage) {
     let remedy = if replica.stored.group == 0 {
         "; start this node again, so that it is repaired from its peers"
     } else {

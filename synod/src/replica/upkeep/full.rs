@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use metrics::{counter, gauge};
 use synod_membership::configuration::Configuration;
 use synod_transport::ids::NodeId;
@@ -10,22 +9,26 @@ use synod_transport::quorum::{NodeSet, Phase, QuorumSystem as _, Verdict};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::compaction::{Maintained, compact_all};
+use super::compaction::{LocalReplica, compact_all};
 use super::{ReplicaSet, TICK, Upkeep};
+use crate::base::message::health::{Cause, DEFAULT_GROUP};
 use crate::base::metrics::{DISK_AVAILABLE, DISK_FULL, DISK_SIZE, QUARANTINED, SCRUB_BYTES, SCRUB_PASSES};
-use crate::net::rpc::{Request, Response, Router};
 use crate::replica::group::DefaultReplica;
+use crate::replica::reports::Depth;
 use crate::replica::space::Limit;
+use crate::storage::record::SharedRecord;
 use crate::storage::{Location, Monitor, Volume};
 
 /// The shortest pause between two snapshots that are meant to free space. The pause is also at least ten times as long as the last one took.
 const RECLAIM_PAUSE: Duration = Duration::from_secs(5);
 
-/// Measures the free space, and decides which writes this node refuses.
-pub(super) async fn measure(upkeep: &Upkeep) {
+/// Measures the free space, and decides which writes this node refuses. A checkup begins with that too.
+pub(super) async fn measure(upkeep: &Upkeep, record: &SharedRecord) {
     let (group, gauges) = (&upkeep.group, Gauges(upkeep.labels()));
     let (node, mut has_failed) = (group.identity.id, false);
+    let (health, mut asked) = (&group.changes.health, group.changes.health.asked.subscribe());
     loop {
+        let checkup = health.open_checkup();
         let look = |it: &Monitor| Ok::<_, std::io::Error>((it.location.space()?, it.location.incidents()?));
         let (measured, was_full) = (upkeep.look(look).await, group.space.is_full(group.store.0));
         if let Some(error) = measured.as_ref().err().filter(|_| !has_failed) {
@@ -57,14 +60,22 @@ pub(super) async fn measure(upkeep: &Upkeep) {
             _ => {}
         }
         group.space.note(group.store.0, is_full);
+        health.set(Cause::DiskFull, is_full);
         group.space.set_limit(limit(group, upkeep.monitor.is_stalled()));
         gauges.set(f64::from(is_full), incidents as f64);
-        upkeep.tick().await;
+        if let Some(number) = checkup {
+            upkeep.check_up(number, record).await;
+        }
+        tokio::select! {
+            biased;
+            _ = asked.changed() => {}
+            () = upkeep.tick() => {}
+        }
     }
 }
 
-/// While any disk is full, asks the peers about theirs. A leader with a full disk hands over to a member that has room.
-pub(super) async fn hand_over(upkeep: &Upkeep, router: &Router) {
+/// While any disk is full, asks the peers about theirs.
+pub(super) async fn ask_peers(upkeep: &Upkeep) {
     let group = &upkeep.group;
     loop {
         upkeep.tick().await;
@@ -73,22 +84,17 @@ pub(super) async fn hand_over(upkeep: &Upkeep, router: &Router) {
         if !group.space.retain(is_member) {
             continue;
         }
-        ask_peers(group, router).await;
-        if group.require_leader().is_ok() && limit(group, false) == Some(Limit::HandingOver) {
-            let progress = group.changes.progress();
-            let voters = with_room(group, &members).filter(|id| members.votes(*id));
-            let next = voters.max_by_key(|id| progress.get(id).copied());
-            tracing::warn!(node = %group.identity.id, "handing over the leadership, because the disk is full");
-            if let Err(error) = group.changes.transfer(next).await {
-                tracing::warn!(node = %group.identity.id, "nobody has taken over the leadership: {error}");
-            }
+        let others = || members.iter().filter(|(id, _)| *id != group.identity.id);
+        let reports = group.changes.reports(others().map(|(id, _)| id).collect(), Depth::Patient).await;
+        for (member, health) in others().filter_map(|(id, it)| Some((it, reports.of(id, DEFAULT_GROUP)?))) {
+            group.space.note(member.store.0, health.store == Some(Cause::DiskFull));
         }
         sleep(TICK).await;
     }
 }
 
 /// While the disk is full, purges the log. The snapshot for that also shrinks with what commands have deleted.
-pub(super) async fn reclaim(upkeep: &Upkeep, replica: &Maintained) {
+pub(super) async fn reclaim(upkeep: &Upkeep, replica: &LocalReplica) {
     loop {
         upkeep.tick().await;
         if !upkeep.group.space.is_full(upkeep.group.store.0) || !replica.can_purge() {
@@ -115,16 +121,6 @@ pub(super) async fn repeat_snapshots(upkeep: &Upkeep, set: &ReplicaSet, mut free
         compact_all(failed.map(|it| (it, false)).collect(), upkeep.group.election_timeout).await;
         pause = RECLAIM_PAUSE.max(begun.elapsed() * 10);
     }
-}
-
-/// Asks each peer whether its disk is full. Unlike a [probe](crate::replica::probe), this request makes no node write anything.
-async fn ask_peers(group: &DefaultReplica, router: &Router) {
-    join_all(group.others().iter().map(async |target| {
-        if let Response::Description(peer) = router.request_to(target, Request::DESCRIBE).await {
-            group.space.note(peer.store, peer.is_full);
-        }
-    }))
-    .await;
 }
 
 fn limit(group: &DefaultReplica, is_stalled: bool) -> Option<Limit> {

@@ -97,7 +97,7 @@ pub(crate) enum Due {
 
 /// When a replica measures its state.
 #[derive(Debug)]
-pub(super) struct Schedule {
+pub(crate) struct Schedule {
     /// The applied index, and since when it is known.
     applied: (u64, Instant),
     snapshot_index: u64,

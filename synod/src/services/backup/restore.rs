@@ -2,7 +2,7 @@
 //!
 //! | Step | The record `restoring` | If the restore is interrupted there |
 //! |---|---|---|
-//! | check the backup and the directory, and lock it | none | The directory is still empty |
+//! | check the backup and the directory, and lock it | [`CLAIMED`], if the directory is [empty](reserve) | No node starts |
 //! | check that the stores are empty | [`CLAIMED`] | No node starts. The next restore checks again |
 //! | write the snapshots, the log and the identity | [`WRITING`] | No node starts. The next restore replaces them |
 //!
@@ -10,7 +10,7 @@
 //!
 //! Each other group gets a snapshot without members. The node's first start recovers them, as it does the replicas of a survivor.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -30,6 +30,7 @@ use crate::base::error::StartError;
 use crate::base::protocol::ProtocolTag;
 use crate::replica::group::DefaultReplica;
 use crate::services::groups::catalog::{Key, MemberId};
+use crate::storage::custom::{self, CustomStores};
 use crate::storage::directory::{Directory, FIRST, RESTORING, Recovered, is_restoring};
 use crate::storage::record::{NodeIdentity, NodeRecord};
 use crate::storage::recovery::{RecoveryOptions, first_snapshot, successor};
@@ -63,7 +64,8 @@ pub(crate) const TOMBSTONE: MemberId = 0;
 /// written. For other stores, use [`NodeBuilder::restore`](crate::NodeBuilder::restore).
 ///
 /// # Errors
-/// See [`BackupError`]. After an error or a crash, no node starts on a partly written directory, and you can repeat the restore.
+/// See [`BackupError`]. After an error, no node starts on a directory that was empty until you repeat the restore or empty it again. The same holds
+/// for a directory that a crash has left partly written.
 pub fn restore(
     backup: impl AsRef<Path>,
     directory: impl Into<Storage>,
@@ -82,19 +84,29 @@ pub fn restore_with(
     options: &RecoveryOptions,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<Recovered, BackupError> {
-    run_restore(backup.as_ref(), directory.into(), options, Environment::default(), &mut progress)
+    run_restore(
+        backup.as_ref(),
+        directory.into(),
+        CustomStores::default(),
+        options,
+        Environment::default(),
+        &mut progress,
+    )
 }
 
 pub(crate) fn run_restore(
     backup: &Path,
     storage: Storage,
+    custom: CustomStores,
     options: &RecoveryOptions,
     environment: Environment,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Recovered, BackupError> {
+    let emptiness = storage.directory().map(require_empty).transpose();
+    reserve(storage.without_stores(), backup.file_name());
     let backup = BackupFile::open(backup)?;
     let (len, last) = (backup.info.all_bytes(), backup.info.last);
-    storage.directory().map(require_empty).transpose()?;
+    emptiness?;
     backup.verify(&mut |done| progress(done, len.saturating_mul(2)))?;
     let index = first_index(&backup, options)?;
 
@@ -109,7 +121,7 @@ pub(crate) fn run_restore(
         progress(done, len.saturating_mul(2));
     };
     copy_default(&mut directory, &backup, at, &mut advance)?;
-    copy_groups(&mut directory, &backup, index, &mut advance)?;
+    copy_groups(&mut directory, custom, &backup, index, &mut advance)?;
     // An empty hard state fits any protocol.
     directory.stores.log()?.write(Some(HardState::default()), Some(at))?;
     let cluster = match backup.info.cluster {
@@ -120,6 +132,38 @@ pub(crate) fn run_restore(
     directory.set_node_identity(identity)?;
     directory.record.identity.state.set(RESTORING, &[])?;
     Ok(Recovered { place: identity, certain: last.index, last, next: index.next() })
+}
+
+/// Lets no node start on an empty directory, as after a failed restore. It is for `synodctl`, which may fail before it has the backup.
+#[doc(hidden)]
+pub fn reserve_directory(directory: &Path) {
+    reserve(directory.into(), None);
+}
+
+/// Keeps a node from starting on an empty directory until a restore has succeeded there. A script that ignores an error would otherwise create an
+/// empty cluster. A directory with other files than hidden ones and the `backup` is probably the wrong one, and stays as it is. This blocks.
+pub(crate) fn reserve(storage: Storage, backup: Option<&OsStr>) {
+    let mark = || -> Result<(), BackupError> {
+        let is_foreign =
+            |name: &OsString| Some(name.as_os_str()) != backup && !name.as_encoded_bytes().starts_with(b".");
+        match storage.directory() {
+            Some(directory) if names(directory)?.iter().any(is_foreign) => require_empty(directory)?,
+            _ => {}
+        }
+        let (state, stores) = storage.open()?;
+        if is_restoring(&*state)? {
+            return Ok(());
+        }
+        let mut record = NodeRecord::load(state, stores.sentinel(), &Environment::default())?;
+        if record.node_identity.is_none() && record.joining()?.is_none() {
+            record.identity.state.set(RESTORING, CLAIMED)?;
+        }
+        Ok(())
+    };
+    match mark() {
+        Ok(()) | Err(BackupError::NotEmpty(_)) => {}
+        Err(error) => tracing::warn!(%error, "cannot keep a node from starting on this directory"),
+    }
 }
 
 /// Stores the address of a restored node at its first start. Returns false if that has to be repeated.
@@ -209,7 +253,10 @@ fn claim(storage: Storage, environment: Environment) -> Result<Directory, Backup
 /// Whether the storage has the data of any group. Creates no file.
 fn has_groups(directory: &mut Directory) -> Result<bool, BackupError> {
     match directory.stores.monitor()?.location {
-        Location::Directory(path) => Ok(!names(&path.join(groups::SNAPSHOTS))?.is_empty()),
+        Location::Directory(path) => {
+            Ok(!names(&path.join(groups::SNAPSHOTS))?.is_empty()
+                || !names(&path.join(custom::ROOT))?.is_empty())
+        }
         Location::Memory(_) => with_groups(directory, |stores| Ok(!stores.keys().is_empty())),
     }
 }
@@ -217,11 +264,11 @@ fn has_groups(directory: &mut Directory) -> Result<bool, BackupError> {
 /// Runs `work` on the stores of the groups, and returns once they are closed again.
 fn with_groups<T>(
     directory: &mut Directory,
-    work: impl FnOnce(&GroupStores) -> Result<T, BackupError>,
+    work: impl FnOnce(&mut GroupStores) -> Result<T, BackupError>,
 ) -> Result<T, BackupError> {
     let mut threads = Threads::default();
-    let stores = directory.stores.monitor()?.open_groups(u64::MAX, &mut threads)?;
-    work(&stores)
+    let mut stores = directory.stores.monitor()?.open_groups(u64::MAX, &mut threads)?;
+    work(&mut stores)
 }
 
 /// Installs the default group's state as a snapshot whose only member is this node.
@@ -238,6 +285,7 @@ fn copy_default(
 
 fn copy_groups(
     directory: &mut Directory,
+    custom: CustomStores,
     backup: &BackupFile,
     index: LogIndex,
     advance: &mut dyn FnMut(u64),
@@ -247,6 +295,8 @@ fn copy_groups(
     }
     let environment = directory.environment.clone();
     with_groups(directory, |stores| {
+        // The logs are created at the first start.
+        stores.custom.snapshots = custom.snapshots;
         // Remove all existing groups first, because an interrupted attempt may have restored another backup.
         for key in stores.keys() {
             if !stores.remove(key)? {

@@ -13,7 +13,7 @@ use super::file::{BackupFile, BackupInfo, End, Saved, Unfinished};
 use crate::base::environment::{Environment, wall_time};
 use crate::base::message::backup::Origin;
 use crate::base::protocol::{Protocol, ProtocolTag};
-use crate::replica::launch::Engine;
+use crate::replica::assembly::Engine;
 
 /// The term and the index of a first state. Index zero would mean that there is no state.
 const FIRST: u64 = 1;

@@ -155,7 +155,7 @@ impl Groups {
     }
 
     async fn send(&self, to: &dyn Rpc, request: &Request) -> Result<Bytes, GroupError> {
-        let _open = to.enter().map_err(GroupError::Unavailable)?;
+        let _open = to.enter().map_err(|it| GroupError::Unavailable(it.to_string()))?;
         match until_final(to, request, self.timeout).await {
             Response::Done(reply) => Ok(reply),
             response if response.is_temporary() => Err(GroupError::Unavailable(response.to_string())),

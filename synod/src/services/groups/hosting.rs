@@ -13,19 +13,19 @@ mod backup;
 mod controller;
 mod default;
 mod disk;
-mod handover;
 mod host;
 pub(crate) mod kind;
 mod label;
-mod machine;
 mod manager;
 mod readiness;
 mod reconfiguration;
 mod recovery;
 mod registration;
 mod replica;
+mod reporter;
 mod requests;
 mod restoring;
+mod seats;
 mod serve;
 mod survivor;
 mod upkeep;
@@ -48,12 +48,14 @@ use super::mirror::Mirror;
 use crate::base::error::StartError;
 use crate::base::retry::Retry;
 use crate::net::endpoint::Channel;
+use crate::replica::assembly::Common;
 use crate::replica::launch::StartedReplica;
 use crate::replica::metrics::labels;
 use crate::replica::probe::stay_introduced;
 use crate::services::redundancy::Surveyor;
 use crate::services::shared_log::SharedLog;
 use crate::services::supervision::Supervisor;
+use crate::storage::custom::CustomStores;
 use crate::storage::outvoted::Outvoted;
 use crate::storage::record::SharedRecord;
 use crate::storage::{GroupStores, Threads};
@@ -80,6 +82,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A node that is about to host groups.
 pub(crate) struct Hosting {
     pub(crate) kinds: Kinds,
+    pub(crate) stores: CustomStores,
     pub(crate) catalog: Arc<Mirror>,
     pub(crate) surveyor: Arc<Surveyor>,
 }
@@ -100,6 +103,8 @@ impl Hosting {
             former,
             alone_with: is_alone.then(|| self.catalog.read(Catalog::clone)),
             max_snapshot_bytes: options.max_snapshot_bytes,
+            custom: self.stores.clone(),
+            database_files: self.kinds.values().map(|kind| kind.app.files).collect(),
             environment: node.environment.clone(),
         });
         let (mux, mut tasks) =
@@ -118,12 +123,13 @@ impl Hosting {
             mux,
             router: node.router(Vec::new()),
             options: options.groups.clone(),
+            protocol: Arc::clone(&node.engine.name),
             election_timeout: options.consensus.election_timeout.clamp(TIMEOUTS.0, TIMEOUTS.1),
             environment: opener.environment.clone(),
             kinds: self.kinds.keys().cloned().collect(),
             replicas: Default::default(),
             misplaced: Default::default(),
-            not_handed_over: Default::default(),
+            may_have_garbage: true.into(),
             bytes_in_flight: 0.into(),
             is_disk_full: false.into(),
             has_worked: false.into(),
@@ -137,7 +143,7 @@ impl Hosting {
         tasks.spawn(Arc::clone(&host).compare_states(options.compare_every));
         let (restores, steps) = mpsc::channel(1);
         tasks.spawn(restoring::run(Arc::clone(&host), Arc::clone(&factory), steps));
-        lifecycle.spawn_handover(handover::hand_over_all(Arc::clone(&host)));
+        tasks.spawn(upkeep::collect_garbage(node, Arc::clone(&host), factory.stores.clone()));
         node.upkeep.protect(lifecycle, upkeep::replica_set(&host, &factory));
         let (manager, kept) = (ReplicaManager::new(Arc::clone(&host), factory, moving), Arc::clone(&host));
         let (shutdown, environment) = (lifecycle.shutdown.clone(), opener.environment.clone());
@@ -183,26 +189,34 @@ async fn factory(
     stores: GroupStores,
 ) -> Result<Factory, StartError> {
     let (options, outvoted) = (&node.options, node.record.with(|record| Outvoted::load(record)).await?);
+    let common = Common {
+        driver: synod_node::Options { max_news: 1, fast_service: false, ..options.driver },
+        workers: Some((Workers::new(options.groups.threads), Workers::new(options.groups.snapshot_threads))),
+        metered: stores.metered_log(labels(host.identity)),
+        alarm: Arc::default(),
+        clock: Arc::clone(&node.group.changes.clock),
+        environment: node.environment.clone(),
+    };
+    node.group.changes.health.watch_log(Arc::clone(&common.metered));
     Ok(Factory {
         cluster: host.identity.cluster,
         kinds,
-        metered: stores.metered_log(labels(host.identity)),
+        common,
         stores,
         mux: host.mux.clone(),
         consensus: Config {
             keep_bytes: options.consensus.keep_bytes.min(KEEP_BYTES),
             ..options.consensus.clone()
         },
-        driver: synod_node::Options { max_news: 1, fast_service: false, ..options.driver },
-        workers: (Workers::new(options.groups.threads), Workers::new(options.groups.snapshot_threads)),
-        environment: node.environment.clone(),
-        clock: Arc::clone(&node.group.changes.clock),
+        engine: node.engine.clone(),
+        trace: options.trace.clone().map(|path| (path, node.group.incarnation)),
         outvoted,
         supervisor: Supervisor::new(node),
-        any_step: Arc::default(),
-        inventory: Arc::clone(&host.surveyor.local),
-        any_write: Arc::clone(&node.group.other_writes),
-        alarm: Arc::default(),
+        activity: Arc::new(reporter::Activity {
+            any_step: false.into(),
+            any_write: Arc::clone(&node.group.other_writes),
+            inventory: Arc::clone(&host.surveyor.local),
+        }),
     })
 }
 
@@ -244,13 +258,13 @@ async fn keep(
 ) {
     let run = async {
         if let Err(reason) = registration::register(host, &mut label, record).await {
-            return reason;
+            return reason.to_string();
         }
         tokio::select! {
             biased;
             reason = registration::keep(host, &mut label) => reason,
             reason = manager.run(&mut examinations) => reason,
-            Err(reason) = readiness::keep(host, record) => reason,
+            Err(error) = readiness::keep(host, record) => error.to_string(),
             reason = panic_of(&mut tasks) => reason,
         }
     };

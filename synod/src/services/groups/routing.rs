@@ -5,10 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 
-use crate::net::rpc::{Request, Response, Rpc, Target};
-
-/// The most nodes that a request tries: a replica and then the leader, and both once more in case the leader has just changed.
-const MAX_HOPS: usize = 4;
+use crate::net::rpc::route::{Lesson, Path, follow};
+use crate::net::rpc::{Request, Response, Rpc, Stopping, Target};
 
 /// One group, as its clients see it.
 pub(super) struct Route {
@@ -23,37 +21,38 @@ impl Route {
     pub(crate) fn new(cluster: Arc<dyn Rpc>, group: u64) -> Self {
         Self { cluster, group, leader: Mutex::default(), replica: Mutex::default() }
     }
+
+    fn chosen(&self, request: &Request) -> MutexGuard<'_, Option<Target>> {
+        let is_read = matches!(request, Request::Query(_) | Request::Stale(_) | Request::Watch { .. });
+        (if is_read { &self.replica } else { &self.leader }).lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Path for Route {
+    fn choose(&self, request: &Request) -> Option<Target> {
+        self.chosen(request).clone()
+    }
+
+    fn learn(&self, request: &Request, lesson: Lesson<'_>) {
+        match lesson {
+            Lesson::Leads(node) => *self.chosen(request) = Some(node),
+            Lesson::Answers(_) => {}
+            Lesson::Fails(node) => drop(self.chosen(request).take_if(|it| it == node)),
+        }
+    }
+
+    async fn send_to(&self, node: Option<&Target>, request: Request) -> (Response, bool) {
+        (self.cluster.request_via(node, Request::InGroup(self.group, Box::new(request))).await, false)
+    }
 }
 
 #[async_trait]
 impl Rpc for Route {
     async fn request(&self, request: Request) -> Response {
-        let is_read = matches!(request, Request::Query(_) | Request::Stale(_) | Request::Watch { .. });
-        let known = if is_read { &self.replica } else { &self.leader };
-        let mut target = lock(known).clone();
-        for _ in 0..MAX_HOPS {
-            let request = Request::InGroup(self.group, Box::new(request.clone()));
-            let response = self.cluster.request_via(target.as_ref(), request).await;
-            if let Some(next) = response.target() {
-                target = Some(next);
-                lock(known).clone_from(&target);
-                continue;
-            }
-            if matches!(response, Response::NotDone(_) | Response::InDoubt(_)) {
-                // Forget the target only if it is still the one that has failed. Other requests may have found a better node meanwhile.
-                lock(known).take_if(|it| Some(&*it) == target.as_ref());
-            }
-            return response;
-        }
-        *lock(known) = None;
-        Response::NotDone("the nodes don't agree on who leads the group".to_owned())
+        follow(self, request).await
     }
 
-    fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, String> {
+    fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, Stopping> {
         self.cluster.enter()
     }
-}
-
-fn lock(target: &Mutex<Option<Target>>) -> MutexGuard<'_, Option<Target>> {
-    target.lock().unwrap_or_else(PoisonError::into_inner)
 }

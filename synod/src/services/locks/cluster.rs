@@ -58,7 +58,7 @@ impl Cluster {
     async fn read(&self, request: &LockRequest) -> Response {
         match request.encode() {
             Ok(request) => until_final(&*self.rpc, &request, DEFAULT_TIMEOUT).await,
-            Err(why) => Response::Refused(why),
+            Err(error) => Response::Refused(error.to_string()),
         }
     }
 }
@@ -190,7 +190,7 @@ fn unknown() -> Unanswered {
 async fn send_request(rpc: &dyn Rpc, request: &LockRequest) -> Response {
     let request = match request.encode() {
         Ok(request) => request,
-        Err(why) => return Response::Refused(why),
+        Err(error) => return Response::Refused(error.to_string()),
     };
     let response = Retry::within(DEFAULT_TIMEOUT).attempt(rpc.request(request)).await;
     response.unwrap_or_else(|| Response::InDoubt("there was no response in time".to_owned()))

@@ -31,8 +31,8 @@ pub(crate) enum LockRequest {
 }
 
 impl LockRequest {
-    pub(super) fn encode(&self) -> Result<Request, String> {
-        postcard::to_stdvec(self).map(|it| Request::Locks(it.into())).map_err(|error| error.to_string())
+    pub(super) fn encode(&self) -> Result<Request, postcard::Error> {
+        postcard::to_stdvec(self).map(|it| Request::Locks(it.into()))
     }
 }
 

@@ -49,11 +49,16 @@ impl LockServer {
     pub(crate) fn new(
         log: Arc<SharedLog>,
         environment: Environment,
+        max_ttl: Option<Duration>,
     ) -> (Self, impl Future<Output = ()> + Send) {
         let ((renewals, asked), in_use) = (mpsc::channel(QUEUE), CancellationToken::new());
-        let suspension = Suspension::new(Arc::clone(&log), environment.clone(), in_use.clone());
+        let suspension = Suspension::new(Arc::clone(&log), environment.clone(), in_use.clone(), max_ttl);
         let task = measure(Arc::clone(&log), environment, in_use.clone(), asked);
         (Self { min_ttl: 3 * log.group.election_timeout, log, renewals, in_use, suspension }, task)
+    }
+
+    pub(crate) async fn watch_suspension(&self) {
+        self.suspension.watch().await;
     }
 
     pub(crate) async fn request(&self, request: &[u8]) -> Result<Response, Response> {
@@ -82,6 +87,14 @@ impl LockServer {
             }
             LockRequest::Resume(after) => {
                 return self.suspension.end_after(after).await.map(|()| Response::postcard(&()));
+            }
+            LockRequest::Do(operations)
+                if !operations.is_empty() && operations.iter().all(|it| self.is_too_long(it)) =>
+            {
+                let most = self.suspension.max_ttl.unwrap_or_default();
+                return Err(Response::Refused(format!(
+                    "the TTL plus the lock delay exceeds the cluster's `max_lock_ttl` of {most:?}"
+                )));
             }
             LockRequest::Do(operations) if operations.len() <= MAX_OPERATIONS => {
                 if self.suspension.is_in_force().await? {
@@ -167,12 +180,21 @@ impl LockServer {
             Operation::Acquire(wanted) if wanted.name == RESERVED => {
                 Some(Err(Refused::Held { by: "Synod".to_owned(), within: MAX_TERM }))
             }
+            // No answer has room for the reason, so the client repeats the operation until it comes alone.
+            operation if self.is_too_long(&operation) => None,
             Operation::Renew(id) => self.renew(id, false).await,
             Operation::Acquire(wanted) if wanted.term < self.min_ttl => {
                 Some(Err(Refused::TooShort { least: self.min_ttl }))
             }
             operation => self.propose(LockCommand::Do(operation)).await,
         }
+    }
+
+    fn is_too_long(&self, operation: &Operation) -> bool {
+        let (Operation::Acquire(wanted), Some(most)) = (operation, self.suspension.max_ttl) else {
+            return false;
+        };
+        wanted.term.saturating_add(wanted.rest) > most && !is_exempt(&wanted.owner)
     }
 
     async fn renew(&self, id: Id, waits: bool) -> Answer {

@@ -1,7 +1,7 @@
 //! Suspends grants in a restored or recovered cluster.
 //!
 //! The lost cluster may have granted any lock, with any TTL, after the last entry that this one has. The holder relies on its lease until the
-//! TTL is over. So no lock is granted until the longest possible lease has ended, or an operator has named a shorter time.
+//! TTL is over. So no lock is granted until the longest possible lease has ended, or a shorter time that `max_lock_ttl` or an operator names.
 //!
 //! The cluster's id tells every node that the cluster was restored. At the first request for a lock, the leader claims a reserved name, and
 //! saves the cluster's id for that name, so that this happens only once. Grants are suspended while the name has a claim. The claim is timed,
@@ -16,11 +16,13 @@ use std::time::Duration;
 use synod_lease::table::{Acquire, Claim, Id, MAX_TERM, MIN_TERM, Mode, Operation};
 use synod_node::Consistency;
 use tokio::sync::Mutex;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::request::LockRequest;
 use super::table::{LockCommand, LockReply, LockTable};
 use crate::base::environment::Environment;
+use crate::base::message::health::Cause;
 use crate::locks::holders::{RESERVED, is_exempt};
 use crate::net::rpc::Response;
 use crate::services::admin::{Admin, AdminError};
@@ -34,13 +36,17 @@ impl Admin {
     /// Lets a restored or recovered cluster grant locks again, after this time. Pass the longest TTL plus lock delay that your programs use,
     /// or zero if that time has passed since the lost cluster stopped, or if all its holders have stopped.
     ///
-    /// Without this, grants resume 60 days after the first request for a lock, which is the longest possible TTL plus lock delay. This returns
+    /// Without this or [`max_lock_ttl`](crate::NodeOptions::max_lock_ttl), grants resume 60 days after the first request for a lock, which is the longest possible TTL plus lock delay. This returns
     /// at once, and replaces an earlier time. It changes nothing in a cluster that grants locks.
     ///
     /// # Errors
     /// [`AdminError`].
     pub async fn resume_locks(&self, after: Duration) -> Result<(), AdminError> {
-        self.until_done(&LockRequest::Resume(after).encode().map_err(AdminError::Refused)?).await.map(drop)
+        self.until_done(
+            &LockRequest::Resume(after).encode().map_err(|it| AdminError::Refused(it.to_string()))?,
+        )
+        .await
+        .map(drop)
     }
 }
 
@@ -48,6 +54,7 @@ impl Admin {
 pub(super) struct Suspension {
     log: Arc<SharedLog>,
     environment: Environment,
+    pub(super) max_ttl: Option<Duration>,
     /// Cancelling this token starts the task that measures leases.
     in_use: CancellationToken,
     /// Set once the suspension is over, or if the cluster was never restored. It is never cleared.
@@ -57,9 +64,14 @@ pub(super) struct Suspension {
 }
 
 impl Suspension {
-    pub(super) fn new(log: Arc<SharedLog>, environment: Environment, in_use: CancellationToken) -> Self {
+    pub(super) fn new(
+        log: Arc<SharedLog>,
+        environment: Environment,
+        in_use: CancellationToken,
+        max_ttl: Option<Duration>,
+    ) -> Self {
         let is_over = AtomicBool::new(!is_recovered(log.group.identity.cluster));
-        Self { log, environment, in_use, is_over, changing: Mutex::default() }
+        Self { log, environment, max_ttl, in_use, is_over, changing: Mutex::default() }
     }
 
     pub(super) async fn is_in_force(&self) -> Result<bool, Response> {
@@ -73,6 +85,42 @@ impl Suspension {
         Ok(!self.begin().await?.is_empty())
     }
 
+    /// On every node, until the suspension is over: reports one that waits for an operator, and limits it if `max_lock_ttl` is set.
+    pub(super) async fn watch(&self) {
+        let group = &self.log.group;
+        while is_recovered(group.identity.cluster) {
+            let cluster = self.cluster();
+            let read = move |locks: &LockTable| {
+                let ttls =
+                    locks.table.claims(RESERVED).filter_map(|(id, _)| Some(locks.table.get(id)?.term()));
+                (locks.saved.get(RESERVED) == Some(cluster)).then(|| ttls.max())
+            };
+            // A read fails while the replica is stalled, and in a cluster that can't have locks yet.
+            if let Ok(ttl) = self.log.read_locks(Consistency::Stale, read).await {
+                let is_unlimited = ttl == Some(Some(MAX_TERM)) && self.max_ttl.is_none_or(|it| it < MAX_TERM);
+                group.changes.health.set(Cause::LocksSuspended, is_unlimited);
+                match self.max_ttl {
+                    _ if ttl == Some(None) => return,
+                    Some(time) if (ttl.is_none() || is_unlimited) && group.require_leader().is_ok() => {
+                        self.limit_to(time).await;
+                    }
+                    _ => {}
+                }
+            }
+            sleep(group.election_timeout).await;
+        }
+    }
+
+    async fn limit_to(&self, time: Duration) {
+        let limit = async {
+            self.log.require_locks().await?;
+            self.end_after(time).await
+        };
+        if let Err(why) = limit.await {
+            tracing::debug!("the suspension of grants isn't limited yet: {why}");
+        }
+    }
+
     /// Makes the suspension end after `time`, instead of the time that was left.
     pub(super) async fn end_after(&self, time: Duration) -> Result<(), Response> {
         if self.is_over.load(Ordering::Relaxed) {
@@ -82,7 +130,7 @@ impl Suspension {
         let earlier = self.begin().await?;
         if !earlier.is_empty() {
             self.claim(time).await?;
-            tracing::warn!("an operator lets grants of locks resume in {time:?}");
+            tracing::warn!("grants of locks resume in {time:?}");
         }
         for id in earlier {
             // Ignore a refusal, which means that the claim has just expired.
@@ -104,7 +152,7 @@ impl Suspension {
             if let Some(claims) = self.claims().await? {
                 return Ok(claims);
             }
-            let claim = self.claim(Duration::MAX).await?;
+            let claim = self.claim(self.max_ttl.unwrap_or(Duration::MAX)).await?;
             self.propose(LockCommand::Save(claim.id, 0, self.cluster())).await?;
             tracing::warn!("no locks are granted: {WHY}");
         }

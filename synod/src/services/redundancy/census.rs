@@ -9,6 +9,8 @@ use synod_transport::ids::NodeId;
 use synod_transport::quorum::NodeSet;
 
 use super::inventory::{Inventory, Item, Membership};
+use crate::base::message::health::DEFAULT_GROUP;
+use crate::replica::reports::{Reports, Shortfall};
 use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry, Key, MemberId};
 use crate::services::groups::info::ReplicaState;
 
@@ -19,7 +21,7 @@ pub(crate) struct Census {
     answers: BTreeMap<u64, Option<Inventory>>,
     /// The node of each shared log that can still run.
     homes: BTreeMap<u64, u64>,
-    /// Silent members whose name a later member has taken. Their disks are probably gone, but nobody knows.
+    /// Silent members whose name another member has taken. Their disks are probably gone, but nobody knows.
     superseded: BTreeSet<u64>,
 }
 
@@ -139,6 +141,31 @@ impl Census {
 
     pub(super) fn default_group_stalls_without(&self, nodes: &[NodeId]) -> bool {
         self.default_voters().iter().any(|it| self.stalls_without(it, nodes, |it| it.is_default_stalled))
+    }
+
+    /// A group that votes on these nodes, and couldn't take writes without them. The default group has no name.
+    pub(super) fn shortfall(&self, nodes: &[NodeId], reports: &Reports) -> Option<(Option<&str>, Shortfall)> {
+        let find = |group, sets: &[Voters]| {
+            sets.iter()
+                .filter(|set| {
+                    set.iter().any(|(node, fate)| {
+                        nodes.contains(node) && matches!(fate, Fate::Serving | Fate::Starting)
+                    })
+                })
+                .find_map(|set| {
+                    let rest =
+                        set.iter().filter(|(node, fate)| *fate == Fate::Serving && !nodes.contains(node));
+                    reports.can_elect(group, &Vec::from_iter(rest.map(|(node, _)| *node)), set.len()).err()
+                })
+        };
+        let in_group = |(id, record): (&u64, &CatalogEntry)| find(*id, &self.voters(*id, record));
+        let others = || {
+            self.catalog
+                .groups
+                .iter()
+                .find_map(|it| Some((Some(it.1.definition.name.as_str()), in_group(it)?)))
+        };
+        find(DEFAULT_GROUP, &self.default_voters()).map(|it| (None, it)).or_else(others)
     }
 
     /// Whether a group has a voter that applies its commands.

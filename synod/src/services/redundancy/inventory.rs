@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use synod_service::CowMap;
 
 use crate::base::message::catalog_change::{Key, MemberId};
+use crate::base::message::health::{DEFAULT_GROUP, NodeHealth};
 
 /// The replicas that one node runs, and their states. It travels in CBOR, so later versions can add fields.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
@@ -69,16 +70,14 @@ impl LocalInventory {
         });
     }
 
-    pub(crate) fn set_stalled(&self, groups: BTreeSet<u64>) {
-        if self.get().stalled != groups {
-            self.change(|it| it.stalled = groups);
+    /// The inventory with the stalled replicas from this health.
+    pub(super) fn with_health(&self, health: NodeHealth) -> Inventory {
+        let (known, mut stalled) = (self.get(), health.stalled);
+        let is_default_stalled = stalled.remove(&DEFAULT_GROUP);
+        if (known.is_default_stalled, &known.stalled) != (is_default_stalled, &stalled) {
+            self.change(|it| (it.is_default_stalled, it.stalled) = (is_default_stalled, stalled));
         }
-    }
-
-    pub(super) fn set_default_stalled(&self, is_stalled: bool) {
-        if self.get().is_default_stalled != is_stalled {
-            self.change(|it| it.is_default_stalled = is_stalled);
-        }
+        self.get()
     }
 
     /// Updates the membership of a running replica. Does nothing if the replica has been told to stop.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use synod_service::internal::DISK_FULL;
+use synod_service::CallError;
+use synod_service::internal::read_refusal;
 
 use super::error::ChangeError;
 use super::operation::{Change, MAX_BYTES, Operation, Outcome};
@@ -38,7 +39,9 @@ impl Backend for OverRpc {
                 }
                 Response::InDoubt(_) if operation.change != Change::Read => return Err(ChangeError::Unknown),
                 response if response.is_temporary() && retry.pause().await => {}
-                Response::Refused(why) if why.starts_with(DISK_FULL) => return Err(ChangeError::DiskFull),
+                Response::Refused(why) if matches!(read_refusal(why.clone()), CallError::DiskFull(_)) => {
+                    return Err(ChangeError::DiskFull);
+                }
                 // The frame was too long to be sent.
                 Response::Refused(_) if operation.len() > MAX_BYTES => {
                     return Err(ChangeError::TooLarge(MAX_BYTES));

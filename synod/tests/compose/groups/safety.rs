@@ -281,6 +281,8 @@ async fn groups_that_have_panicked_delay_no_repair_and_no_readiness() {
             calls.spawn(async move { client.call(&POISON).await });
         }
         assert!(calls.join_all().await.iter().all(Result::is_err));
+        // Otherwise a corrected program couldn't be rolled out.
+        admin.can_stop(&[3]).await.unwrap();
         let clients = create(&groups, 4).await;
         cluster.wipe(2);
         cluster.restart(2).await.unwrap();

@@ -39,7 +39,7 @@ impl OldSession<'_> {
         }
         self.send(&(u128::from_be_bytes(greeting.cluster), greeting.members)).await?;
         while let Some(request) = shutdown.run_until_cancelled(within(IDLE_TIMEOUT, self.receive())).await {
-            let response = match (self.authorize)(&self.caller, request?) {
+            let response = match (self.authorize)(&self.caller, request?).map_err(|it| it.to_string()) {
                 Ok(Request::Watch { .. }) => Response::Refused("watches need version 2".to_owned()),
                 Ok(request) => {
                     self.activity.set_busy(true);

@@ -247,6 +247,7 @@ impl<'a> Session<'a> {
 
     fn start(&mut self, id: u64, group: u64, request: Request, bytes: usize) -> Result<(), Response> {
         let request = (self.authorize)(&self.caller, request)
+            .map_err(|it| it.to_string())
             .map_err(|why| Response::Denied(self.note("role", why)))?;
         let kind = match request {
             Request::Call(_) | Request::CallAs { .. } => Kind::Call,

@@ -12,7 +12,7 @@ use super::replica::{Factory, Replica};
 use super::serve::Hosted;
 use crate::services::groups::catalog::{Assignment, Key};
 use crate::services::groups::info::ReplicaState;
-use crate::services::groups::steps;
+use crate::services::groups::members;
 use crate::services::supervision::needs_attention;
 
 #[derive(Default)]
@@ -36,11 +36,11 @@ impl Attention {
         let mut unsettled = Vec::new();
         for replica in host.replicas().values() {
             let (key, condition) = (replica.key, replica.feed.condition());
-            if needs_attention(&replica.handle, condition) && self.supervised.insert(key) {
+            if needs_attention(&replica.local.handle, condition) && self.supervised.insert(key) {
                 let host = Arc::clone(host);
                 let voters = Box::new(move || voters(&host, key.group()));
                 let task =
-                    factory.supervisor.attend(Some(key), replica.maintained(), condition.clone(), voters);
+                    factory.supervisor.attend(Some(key), replica.local.clone(), condition.clone(), voters);
                 self.supervising.spawn(task.map(move |()| key));
             }
             if replica.kind.app.is_sql && (replica.feed.wants_purge() || are_settings_due(host, replica)) {
@@ -62,13 +62,13 @@ impl Attention {
 fn voters(host: &Host, group: u64) -> Vec<(NodeId, Option<NodeId>)> {
     host.catalog.read(|catalog| {
         let replicas = catalog.groups.get(&group).into_iter().flat_map(|it| &it.replicas);
-        let with_node = |it: &Assignment| (steps::id(it.member), catalog.node_of(it).map(NodeId::new));
+        let with_node = |it: &Assignment| (members::id(it.member), catalog.node_of(it).map(NodeId::new));
         replicas.filter(|it| it.state != ReplicaState::Joining).map(with_node).collect()
     })
 }
 
 fn are_settings_due(host: &Host, replica: &Replica) -> bool {
-    replica.leads() && host.configured(replica).are_due_for_timers()
+    replica.local.leads() && host.configured(replica).are_due_for_timers()
 }
 
 /// Keeps the [settings](crate::replica::settings) of these replicas current for their timers, and purges the entries from before the first ones.
@@ -79,6 +79,6 @@ async fn keep_settings(host: Arc<Host>, replicas: Vec<Arc<Replica>>) {
             // A group without a quorum must not keep the others from their turn. It is due again at the next look.
             drop(tokio::time::timeout(host.election_timeout, settings.refresh(&hosted)).await);
         }
-        replica.maintained().purge_if_wanted(&replica.feed).await;
+        replica.local.purge_if_wanted(&replica.feed).await;
     }
 }

@@ -23,7 +23,7 @@ impl GroupServer {
         if let Some(answered) = server.resume(request).await {
             return answered;
         }
-        let leads = |it: &&Arc<Replica>| it.key.group() == group && it.leads();
+        let leads = |it: &&Arc<Replica>| it.key.group() == group && it.local.leads();
         let leader = self.host.replicas().range(Key::all_of(group)).map(|(_, it)| it).rfind(leads).cloned();
         match leader {
             Some(replica) => {

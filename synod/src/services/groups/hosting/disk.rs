@@ -1,15 +1,18 @@
 //! Decides whether a node may continue with the groups on its disk. All functions block.
 
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use synod_transport::ids::NodeId;
 use synod_transport::store::{LogStore as _, SnapshotStore as _, StoreError};
 
 use super::label::{self, Label, StoredLabel};
-use super::replica::{failed, is_damage};
+use super::replica::failed;
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
+use crate::replica::repair::{Files, Repairable};
 use crate::services::groups::catalog::Catalog;
+use crate::storage::custom::CustomStores;
 use crate::storage::record::NodeIdentity;
 use crate::storage::{GroupStores, Monitor, Threads};
 
@@ -22,6 +25,8 @@ pub(super) struct Opener {
     /// The current catalog, if the node is the only member.
     pub(super) alone_with: Option<Catalog>,
     pub(super) max_snapshot_bytes: u64,
+    pub(super) custom: CustomStores,
+    pub(super) database_files: Arc<[&'static [&'static str]]>,
     pub(super) environment: Environment,
 }
 
@@ -34,20 +39,11 @@ pub(super) struct Opened {
 impl Opener {
     /// Opens the stores. If they are damaged or another node's, it quarantines them and starts empty, unless this node is the only member.
     pub(super) fn open(&self) -> Result<Opened, StartError> {
-        match self.try_open() {
-            Err(error) if is_damage(&error) && self.alone_with.is_none() => {
-                let kept = self
-                    .monitor
-                    .set_groups_aside()
-                    .map_err(StartError::files("set the damaged files of the groups aside"))?;
-                tracing::error!(
-                    "{error}; this node's replicas are kept in {}, and each is replaced if its group has a majority without it",
-                    kept.display()
-                );
-                self.try_open()
-            }
-            opened => opened,
-        }
+        self.try_open().or_else(|error| {
+            Repairable::new(error, self.alone_with.is_none())?
+                .set_aside(Files::Groups(&self.monitor), || Ok(()))?;
+            self.try_open()
+        })
     }
 
     /// Returns the catalog if it comes from the cluster that this one was recovered or restored from.
@@ -57,7 +53,8 @@ impl Opener {
 
     fn try_open(&self) -> Result<Opened, StartError> {
         let mut threads = Threads::default();
-        let stores = self.monitor.open_groups(self.max_snapshot_bytes, &mut threads)?;
+        let mut stores = self.monitor.open_groups(self.max_snapshot_bytes, &mut threads)?;
+        (stores.custom, stores.database_files) = (self.custom.clone(), Arc::clone(&self.database_files));
         let label = self.claim(&stores)?;
         Ok(Opened { label, stores, threads: std::mem::take(&mut threads.0) })
     }

@@ -1,6 +1,7 @@
 //! What the tasks of a node share: its replicas, its view of the catalog, and the default group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
@@ -13,11 +14,13 @@ use super::default::DefaultGroup;
 use super::replica::Replica;
 use crate::base::environment::Environment;
 use crate::base::error::groups::GroupError;
-use crate::base::message::catalog::CatalogRequest;
+use crate::base::message::catalog::{CatalogRequest, GroupSpec};
+use crate::base::message::program::FORMAT_5;
 use crate::base::options::groups::GroupOptions;
+use crate::base::protocol::Protocol;
 use crate::base::quorum::is_majority;
 use crate::net::rpc::{Request, Response, Router};
-use crate::services::groups::catalog::{Change, Key};
+use crate::services::groups::catalog::{Change, Definition, Key};
 use crate::services::groups::mirror::Mirror;
 use crate::services::redundancy::Surveyor;
 use crate::storage::record::NodeIdentity;
@@ -36,14 +39,16 @@ pub(super) struct Host {
     pub(super) mux: Multiplexer,
     pub(super) router: Router,
     pub(super) options: GroupOptions,
+    /// The name of the node's protocol.
+    pub(super) protocol: Arc<str>,
     pub(super) election_timeout: Duration,
     pub(super) environment: Environment,
     pub(super) kinds: Vec<String>,
     pub(super) replicas: RwLock<Replicas>,
     /// The replicas that lead although the catalog prefers another one, as of the last look at all replicas.
     pub(super) misplaced: Mutex<Vec<Key>>,
-    /// While the disk is full: the replicas that still led after the latest attempt to hand them over.
-    pub(super) not_handed_over: Mutex<BTreeSet<Key>>,
+    /// Whether a replica has worked, come or gone since the last look for garbage.
+    pub(super) may_have_garbage: AtomicBool,
     /// The bytes that the requests in progress count against `max_bytes_in_flight`.
     pub(super) bytes_in_flight: AtomicUsize,
     pub(super) is_disk_full: AtomicBool,
@@ -65,7 +70,7 @@ impl Host {
     /// Why this node's replica of a group applies no commands.
     pub(super) fn stall_of(&self, group: u64) -> Option<String> {
         let cause =
-            self.replicas().range(Key::all_of(group)).find_map(|(_, it)| it.handle.status().stalled)?;
+            self.replicas().range(Key::all_of(group)).find_map(|(_, it)| it.local.handle.status().stalled)?;
         let name = self.catalog.read(|it| Some(it.groups.get(&group)?.definition.name.clone()))?;
         Some(format!("the replica of the group {name:?} (id {group}) is stalled: {cause}"))
     }
@@ -90,8 +95,28 @@ impl Host {
         !self.has_autopilot && !members.votes(node)
     }
 
+    /// See [`GroupSpec::define`].
+    pub(super) fn define(
+        &self,
+        name: String,
+        spec: GroupSpec,
+    ) -> Result<(Definition, RangeInclusive<usize>), GroupError> {
+        // A program that creates its groups at every start must still find those from before the setting.
+        let existing = || self.catalog.read(|it| Some(it.by_name(&name)?.1.definition.protocol.clone()));
+        let default =
+            self.options.use_node_protocol.then(|| existing().unwrap_or_else(|| self.protocol.to_string()));
+        let defined = spec.or_protocol(default).define(name, self.usable_nodes(), &self.protocol)?;
+        let is_custom = defined.0.protocol.parse::<Protocol>().is_err();
+        match self.default.versions.older_than(&self.default.changes, FORMAT_5).filter(|_| is_custom) {
+            Some(old) => Err(GroupError::Invalid(format!(
+                "node {old} can't run a custom protocol in a group; upgrade it"
+            ))),
+            None => Ok(defined),
+        }
+    }
+
     /// The most replicas that a group can have, with a majority on nodes that aren't optional.
-    pub(super) fn usable_nodes(&self) -> usize {
+    fn usable_nodes(&self) -> usize {
         let members = self.default.members();
         let required = members.iter().filter(|(id, _)| !self.is_optional(&members, *id)).count();
         (1..=members.ids().len()).rfind(|replicas| is_majority(required, *replicas)).unwrap_or(0)

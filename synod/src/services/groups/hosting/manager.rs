@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError};
 
 use futures_util::FutureExt as _;
-use synod_node::NodeError;
 use synod_transport::ids::{NodeId, Position};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -21,7 +20,7 @@ use super::{label, recovery};
 use crate::net::rpc::Response;
 use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry, Change, Key};
 use crate::services::groups::info::ReplicaState;
-use crate::services::groups::steps;
+use crate::services::groups::members;
 use crate::services::redundancy::inventory::{Item, Membership};
 
 /// How many replicas are opened at a time.
@@ -41,7 +40,7 @@ pub(super) struct ReplicaManager {
     factory: Arc<Factory>,
     moving: Moving,
     upkeep: Upkeep,
-    tasks: JoinSet<(Key, Result<(), NodeError>)>,
+    tasks: JoinSet<(Key, Result<(), Failure>)>,
     /// The replicas of this node. One that has failed is tried again after a restart, unless its failure [may pass](Failure::may_pass).
     assigned: BTreeSet<Key>,
     failed: BTreeMap<Key, Failure>,
@@ -97,7 +96,7 @@ impl ReplicaManager {
                 }
                 Some(ended) = self.tasks.join_next() => match ended {
                     Ok((key, _)) if self.examined.contains_key(&key) => self.examine(key).await,
-                    Ok((key, Err(error))) => self.fail(key, error.into()),
+                    Ok((key, Err(failure))) => self.fail(key, failure),
                     Ok((_, Ok(()))) => {}
                     Err(error) => return format!("the driver of a group has ended: {error}"),
                 },
@@ -138,7 +137,7 @@ impl ReplicaManager {
         for key in gone {
             self.host.replicas_mut().remove(&key).inspect(|replica| stop(replica));
             self.moving.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
-            self.factory.inventory.set(key, None);
+            self.factory.activity.inventory.set(key, None);
             self.assigned.remove(&key);
             self.failed.remove(&key);
             self.unused.insert(key);
@@ -155,7 +154,7 @@ impl ReplicaManager {
     }
 
     fn update(&self, replica: &Replica, catalog: &Catalog, record: &CatalogEntry) {
-        let route = |it: &Assignment| Some((steps::id(it.member), NodeId::new(catalog.node_of(it)?)));
+        let route = |it: &Assignment| Some((members::id(it.member), NodeId::new(catalog.node_of(it)?)));
         replica.routes.set(record.replicas.iter().filter_map(route));
         let state = record.replica(replica.key.member()).map(|it| it.state);
         replica.is_active.store(state == Some(ReplicaState::Active), Relaxed);
@@ -171,7 +170,7 @@ impl ReplicaManager {
         let (factory, groups) = (Arc::clone(&self.factory), catalog.groups.clone());
         let open = move |key: Key| Some((key, factory.open(key, groups.get(&key.group())?)));
         let opened: Vec<_> =
-            self.factory.environment.blocking(|| keys.into_iter().filter_map(open).collect()).await;
+            self.factory.common.environment.blocking(|| keys.into_iter().filter_map(open).collect()).await;
         for (key, opened) in opened {
             let Some(record) = catalog.groups.get(&key.group()) else { continue };
             match opened {
@@ -179,7 +178,7 @@ impl ReplicaManager {
                     self.failed.remove(&key);
                     self.update(&replica, catalog, record);
                     self.host.replicas_mut().insert(key, Arc::new(replica));
-                    self.factory.inventory.set(key, Some(Item::Running(Membership::default())));
+                    self.factory.activity.inventory.set(key, Some(Item::Running(Membership::default())));
                     // Add the group's id to the driver's log lines, which name only the member.
                     let driver = driver.instrument(tracing::error_span!("group", id = key.group()));
                     self.tasks.spawn(driver.map(move |ended| (key, ended)));
@@ -209,7 +208,7 @@ impl ReplicaManager {
         let key = examination.key;
         if self.assigned.contains(&key) && !self.examined.contains_key(&key) {
             self.examined.insert(key, examination);
-            self.factory.inventory.set(key, None);
+            self.factory.activity.inventory.set(key, None);
             let running = self.host.replicas_mut().remove(&key);
             match running {
                 Some(replica) => stop(&replica),
@@ -228,7 +227,7 @@ impl ReplicaManager {
             return;
         };
         let examine = move || recovery::examine(&factory.stores, key, &record, &factory.kinds, recover_at);
-        let outcome = self.factory.environment.blocking(examine).await;
+        let outcome = self.factory.common.environment.blocking(examine).await;
         self.failed.remove(&key);
         self.start(&catalog, vec![key]).await;
         // The caller may have gone.
@@ -254,6 +253,7 @@ impl ReplicaManager {
             let (id, why) = (key.group(), &failure.why);
             tracing::error!(node = %self.host.identity.id, "the replica of the group {name:?} with the id {id} has failed: {why}");
             self.factory
+                .activity
                 .inventory
                 .set(key, Some(if failure.is_damage { Item::Damaged } else { Item::Failed }));
             // If the replica is already being replaced, its snapshot was kept before a restart.
@@ -272,7 +272,7 @@ impl ReplicaManager {
         // If the whole log has failed, the node stops, and erases nothing.
         if !keys.is_empty() && self.factory.stores.failure().is_none() {
             let stores = self.factory.stores.clone();
-            self.factory.environment.blocking(move || stores.keep_snapshots(&keys)).await;
+            self.factory.common.environment.blocking(move || stores.keep_snapshots(&keys)).await;
         }
     }
 
@@ -303,11 +303,11 @@ impl ReplicaManager {
             });
             unused
         };
-        self.unused = self.factory.environment.blocking(erase).await;
+        self.unused = self.factory.common.environment.blocking(erase).await;
     }
 }
 
 /// Asks a replica to stop. Its application may be busy, so this doesn't wait.
 fn stop(replica: &Replica) {
-    replica.handle.stop().now_or_never();
+    replica.local.handle.stop().now_or_never();
 }

@@ -7,10 +7,12 @@ use synod_membership::placement::{Placement, State};
 use synod_membership::redundancy::{Condition, Replica};
 use synod_node::{Consistency, ReadError};
 use synod_transport::ids::NodeId;
+use synod_transport::store::StoreError;
 use tokio::time::sleep;
 
 use super::controller::{self, Outlook};
 use super::host::Host;
+use crate::base::message::health::DEFAULT_GROUP;
 use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry};
 use crate::services::groups::info::ReplicaState;
 use crate::services::redundancy::census::{Fate, Voters, worst_condition};
@@ -23,12 +25,12 @@ const REBUILDING: &str = "rebuilding";
 pub(super) const STARTING: &str = "the node hasn't started its replicas of the groups yet";
 
 /// Records durably that the node waits for its groups to be repaired, so that a restart doesn't end the wait.
-pub(super) async fn begin_rebuilding(record: &SharedRecord) -> Result<(), String> {
-    record.with(|record| record.set(REBUILDING, Some(&true))).await.map_err(|error| error.to_string())
+pub(super) async fn begin_rebuilding(record: &SharedRecord) -> Result<(), StoreError> {
+    record.with(|record| record.set(REBUILDING, Some(&true))).await
 }
 
 /// Keeps the node's readiness up to date, and returns only on an error. The node must be registered.
-pub(super) async fn keep(host: &Host, record: &SharedRecord) -> Result<Infallible, String> {
+pub(super) async fn keep(host: &Host, record: &SharedRecord) -> Result<Infallible, StoreError> {
     await_share(host, record).await?;
     loop {
         host.default.unready.send_replace(own_stall(host).await);
@@ -39,15 +41,16 @@ pub(super) async fn keep(host: &Host, record: &SharedRecord) -> Result<Infallibl
 /// Describes a stalled replica of this node. A group that is stalled on all of its nodes doesn't count: no other node could serve it, and a
 /// load balancer would drop the healthy groups too.
 async fn own_stall(host: &Host) -> Option<String> {
-    let stalled = Some(host.surveyor.local.get().stalled).filter(|it| !it.is_empty())?;
+    let stalled = Some(host.default.changes.health.get().stalled.split_off(&(DEFAULT_GROUP + 1)))
+        .filter(|it| !it.is_empty())?;
     let survey = host.surveyor.survey().await.ok();
     let can_apply = |group: &u64| survey.as_ref().is_none_or(|it| it.census.can_apply(*group));
     stalled.into_iter().filter(can_apply).find_map(|group| host.stall_of(group))
 }
 
-async fn await_share(host: &Host, record: &SharedRecord) -> Result<(), String> {
+async fn await_share(host: &Host, record: &SharedRecord) -> Result<(), StoreError> {
     let stored = record.with(|record| record.identity.get::<bool>(REBUILDING)).await;
-    let is_rebuilding = stored.map_err(|error| error.to_string())?.is_some();
+    let is_rebuilding = stored?.is_some();
     // Wait for the join first. Until then, the node may not know which member it replaces, and is assigned replicas only as a learner.
     host.default.joined().await;
     loop {
@@ -71,11 +74,11 @@ async fn await_restores(host: &Host) {
     let replicas = Vec::from_iter(host.replicas().values().cloned());
     let mut stalled = BTreeSet::new();
     for replica in replicas {
-        if let Err(ReadError::Stalled(_)) = replica.handle.read(Consistency::Stale, |_| ()).await {
+        if let Err(ReadError::Stalled(_)) = replica.local.handle.read(Consistency::Stale, |_| ()).await {
             stalled.insert(replica.key.group());
         }
     }
-    host.surveyor.local.set_stalled(stalled);
+    host.default.changes.health.set_stalled(stalled);
 }
 
 /// Why the node isn't ready. A node that has kept its disk waits only for its own replicas.

@@ -7,12 +7,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use synod_transport::ids::{LogIndex, Position};
 
 use super::kind::Kinds;
-use super::replica::{failed, find, is_damage, last_entry};
+use super::replica::{failed, find, last_entry};
 use crate::base::environment::{Environment, wall_time};
 use crate::base::error::StartError;
+use crate::replica::repair::is_damage;
 use crate::services::backup::parallel;
 use crate::services::groups::catalog::{Catalog, CatalogEntry, Key};
-use crate::services::groups::steps;
+use crate::services::groups::members;
 use crate::storage::recovery::{Replay, apply_all};
 use crate::storage::{GroupStores, Monitor};
 
@@ -40,7 +41,12 @@ pub(super) fn run(
                 best.insert(key.group(), (last, key, record));
             }
             Some(_) => {}
-            None => has_damage = true,
+            None => {
+                stores
+                    .keep_custom(key.0)
+                    .map_err(StartError::files("keep the stores of a damaged replica"))?;
+                has_damage = true;
+            }
         }
     }
     if has_damage {
@@ -119,7 +125,7 @@ fn recover_replica(
     let mut application = find(kinds, &record.definition.kind)?.scratch(&stores.databases, key)?;
     let replay =
         Replay::of(&log, &snapshots, &mut application, || Ok(LogIndex::new(wall_time()).max(floor)))?;
-    let survivor = steps::voters([key.member()]).map_err(failed)?;
-    let survivor = survivor.reserve_ids_below(steps::id(record.last_member).next());
+    let survivor = members::voters([key.member()]).map_err(failed)?;
+    let survivor = survivor.reserve_ids_below(members::id(record.last_member).next());
     Ok(replay.install(&mut log, &mut snapshots, &survivor)?)
 }

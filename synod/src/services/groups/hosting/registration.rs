@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use synod_transport::store::StoreError;
 use tokio::time::{sleep, timeout};
 
 use super::host::Host;
@@ -22,19 +23,17 @@ pub(super) async fn register(
     host: &Host,
     stored: &mut StoredLabel,
     record: &SharedRecord,
-) -> Result<(), String> {
+) -> Result<(), Unregistered> {
     let (mut retry, mut attempts) = (Retry::forever(), 0u32);
     loop {
         if host.default.catch_up().await.is_ok() {
             if host.catalog.read(|it| stored.label.is_outdated(it)) {
-                stored.replace(Label { id: 0, ..stored.label }).await.map_err(|error| error.to_string())?;
-                return Err(OUTDATED.to_owned());
+                stored.replace(Label { id: 0, ..stored.label }).await?;
+                return Err(Unregistered::Outdated);
             }
             // Refuse to start without this kind. Otherwise placement would assign replicas that this node can't run.
             if let Some(kind) = missing_kind(host) {
-                return Err(format!(
-                    "the cluster has groups of the kind {kind:?}; add it with `NodeBuilder::group_kind`"
-                ));
+                return Err(Unregistered::MissingKind(kind));
             }
             let Some(change) = registration(host) else { return Ok(()) };
             if host.catalog.read(|it| !it.groups.is_empty() && !it.hosts.contains_key(&host.id)) {
@@ -50,8 +49,19 @@ pub(super) async fn register(
     }
 }
 
-const OUTDATED: &str = "the directory `groups-log` is older than what this node has acknowledged, perhaps because it is a restored copy; \
-    start the node again, so that its replicas are replaced";
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unregistered {
+    #[error(
+        "the directory `groups-log` is older than what this node has acknowledged, perhaps because it is a restored copy; start the node again, so that its replicas are replaced"
+    )]
+    Outdated,
+    #[error(
+        "the cluster has groups of the kind {0:?}; run the program of the other nodes, which adds it with `NodeBuilder::group_kind`"
+    )]
+    MissingKind(String),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
 
 pub(super) async fn keep(host: &Host, stored: &mut StoredLabel) -> String {
     let mut turn = 0;

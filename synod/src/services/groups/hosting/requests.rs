@@ -47,7 +47,7 @@ impl GroupServer {
 
     /// For each replica on this node whose latest snapshot has failed: its group and the cause.
     pub(crate) fn snapshot_failures(&self) -> Vec<String> {
-        let failure = |it: &Arc<Replica>| Some((it.key.group(), it.handle.status().snapshot_failure?));
+        let failure = |it: &Arc<Replica>| Some((it.key.group(), it.local.handle.status().snapshot_failure?));
         let failures: Vec<_> = self.host.replicas().values().filter_map(failure).collect();
         let describe = |(group, why): (u64, String)| {
             self.host
@@ -59,7 +59,7 @@ impl GroupServer {
 
     /// Lets all replicas on this node take a snapshot and purge their logs. The upkeep then shrinks the shared log.
     pub(crate) async fn snapshot(&self, report: &mut SnapshotReport) -> Result<(), Response> {
-        let replicas = self.host.replicas().values().map(|replica| replica.maintained()).collect();
+        let replicas = self.host.replicas().values().map(|replica| replica.local.clone()).collect();
         let mut failures = Vec::new();
         for (group, len) in compact_now(replicas).await {
             match len {
@@ -146,7 +146,7 @@ impl GroupServer {
 
     async fn create(&self, name: String, spec: GroupSpec) -> Result<Result<GroupInfo, GroupError>, Response> {
         let host = &self.host;
-        let (definition, founders) = match spec.define(name, host.usable_nodes()) {
+        let (definition, founders) = match host.define(name, spec) {
             Ok((it, _)) if !host.kinds.contains(&it.kind) => {
                 return Ok(Err(GroupError::UnknownKind(it.kind)));
             }

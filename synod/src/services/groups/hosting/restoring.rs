@@ -104,7 +104,7 @@ impl Restorer {
         {
             return Err(Response::NotDone(format!("the group {other:?} is being restored")));
         }
-        let (definition, _) = spec.define(name, self.host.usable_nodes()).map_err(rejected)?;
+        let (definition, _) = self.host.define(name, spec).map_err(rejected)?;
         self.check_room(&definition.kind)?;
         let (id, record) = self.create(definition).await?;
         self.discard().await;
@@ -124,7 +124,7 @@ impl Restorer {
             written: 0,
             expires: Instant::now() + IDLE,
         });
-        Ok((id, MAX_CHUNK_BYTES.min(self.factory.driver.max_frame_bytes / 2)))
+        Ok((id, MAX_CHUNK_BYTES.min(self.factory.common.driver.max_frame_bytes / 2)))
     }
 
     /// Fails unless this node can run one more replica of this kind.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -13,12 +12,13 @@ use synod_service::internal::{DISK_FULL, guarded_request, is_unmet, take_fence};
 use synod_transport::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
-use super::handover::successors;
 use super::host::{Host, reply};
 use super::replica::Replica;
+use super::seats::successors;
 use crate::base::metrics::GROUPS_DIVERGED;
 use crate::net::rpc::{Request, Response};
 use crate::replica::erased::AnyService;
+use crate::replica::health::LocalHealth;
 use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve, owned};
 use crate::replica::settings::Configured;
 use crate::replica::time_reset::reset_time;
@@ -40,7 +40,11 @@ pub(super) struct Hosted<'a>(pub(super) &'a Host, pub(super) &'a Replica);
 
 impl Serve for Hosted<'_> {
     fn handle(&self) -> &Handle<AnyService> {
-        &self.1.handle
+        &self.1.local.handle
+    }
+
+    fn health(&self) -> &LocalHealth {
+        &self.0.default.changes.health
     }
 
     fn redirect(&self, leader: Option<NodeId>) -> Response {
@@ -54,7 +58,7 @@ impl Serve for Hosted<'_> {
 
 impl Host {
     pub(super) async fn request(&self, group: u64, request: Request) -> Response {
-        let serves = |it: &&Arc<Replica>| it.is_active.load(Relaxed) || it.leads();
+        let serves = |it: &&Arc<Replica>| it.is_active.load(Relaxed) || it.local.leads();
         let replica = self.replicas().range(Key::all_of(group)).map(|(_, it)| it).rfind(serves).cloned();
         let Some(replica) = replica.filter(|it| it.key.group() == group) else {
             return self.elsewhere(group);
@@ -90,7 +94,10 @@ impl Host {
         // Validate the command before it enters the log, because a replica that can't decode an entry stalls.
         (replica.kind.app.validate)(&request)
             .map_err(|why| self.unknown_command(replica.key.group(), why))?;
-        if self.is_disk_full.load(Relaxed) && replica.leads() && !(replica.kind.app.frees_space)(&request) {
+        if self.is_disk_full.load(Relaxed)
+            && replica.local.leads()
+            && !(replica.kind.app.frees_space)(&request)
+        {
             return Err(self.refusal_for_full_disk(replica));
         }
         let _admitted = self.admit(replica, request.len())?;
@@ -123,15 +130,14 @@ impl Host {
         }
     }
 
-    /// The response to a write while this leader's disk is full. The client retries if the leader can [hand over](super::handover) to a node with room,
+    /// The response to a write while this leader's disk is full. The client retries if the leader can hand over to a node with room,
     /// unless the latest attempt has failed.
     fn refusal_for_full_disk(&self, replica: &Replica) -> Response {
         let (members, own) = (self.default.members(), self.identity.id);
         let has_room =
             |node| members.get(NodeId::new(node)).is_some_and(|it| !self.default.space.is_full(it.store.0));
-        let successors = self.catalog.read(|catalog| successors(self, catalog, replica));
-        let has_failed =
-            self.not_handed_over.lock().unwrap_or_else(PoisonError::into_inner).contains(&replica.key);
+        let successors = self.catalog.read(|catalog| successors(self, catalog, replica.key.group()));
+        let has_failed = replica.local.stored.has_no_successor.load(Relaxed);
         match !has_failed && successors.into_iter().any(|(_, node)| has_room(node)) {
             true => {
                 Response::NotDone(format!("the disk of the leader, node {own}, is full, and it hands over"))
@@ -189,10 +195,10 @@ impl Host {
 
     async fn confirm_leader(&self, replica: &Replica) -> Result<Response, Response> {
         let hosted = Hosted(self, replica);
-        replica.handle.read(Consistency::Linearizable, |_| ()).await.map_err(|it| hosted.unread(it))?;
-        Ok(match replica.leads() {
+        replica.local.handle.read(Consistency::Linearizable, |_| ()).await.map_err(|it| hosted.unread(it))?;
+        Ok(match replica.local.leads() {
             true => reply(Ok(self.identity.id.get())),
-            false => hosted.redirect(replica.handle.status().leader),
+            false => hosted.redirect(replica.local.handle.status().leader),
         })
     }
 
@@ -208,14 +214,14 @@ impl Host {
                 (every / u32::try_from(keys.len()).unwrap_or(u32::MAX).max(1)).min(self.election_timeout);
             for key in keys {
                 let Some(replica) = self.replicas().get(&key).cloned() else { continue };
-                let applied = replica.handle.status().applied_index.get();
+                let applied = replica.local.handle.status().applied_index.get();
                 // What happened before the first round is unknown, so it counts as a change.
                 let (expected, checks) = known.entry(key).or_default();
                 *checks = if applied == *expected { checks.saturating_sub(1) } else { CHECKS };
                 if *checks == 0 {
                     continue;
                 }
-                *expected = applied + u64::from(replica.leads());
+                *expected = applied + u64::from(replica.local.leads());
                 // A group whose application hangs must not keep the others from their turn.
                 let (hosted, limit) = (Hosted(&self, &replica), self.election_timeout * CUT_OFF_TIMEOUTS);
                 if let Ok(Some(diverged)) = timeout(limit, hosted.compare_states(replica.kind.app)).await {

@@ -94,7 +94,7 @@ impl GroupServer {
 
     /// Takes a snapshot before an examination stops the replica, whose memory may have the only intact copy of its state.
     async fn save_state(&self, key: Key) -> Result<(), Response> {
-        let Some(replica) = self.host.replicas().get(&key).map(|it| it.maintained()) else { return Ok(()) };
+        let Some(replica) = self.host.replicas().get(&key).map(|it| it.local.clone()) else { return Ok(()) };
         if replica.handle.status().applied_index == LogIndex::ZERO {
             return Ok(());
         }

@@ -1,5 +1,4 @@
-//! Looks at all replicas from time to time: it reports metrics, frees the memory of idle ones, limits the length of the shared log,
-//! gives back the space of groups that have become small, and hands over the leaderships while the disk is full.
+//! Looks at all replicas from time to time: it reports metrics, frees the memory of idle ones, and limits the length of the shared log.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -7,18 +6,21 @@ use std::sync::{Arc, PoisonError};
 
 use metrics::{counter, gauge};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use super::attention::Attention;
-use super::handover::hand_over_all;
 use super::host::Host;
 use super::kind::WATCH_BYTES;
 use super::replica::Factory;
-use crate::base::metrics::{GROUP_LOG_BYTES, GROUP_REPLICAS, GROUPS, GROUPS_AWAKE, TIMERS_REFUSED};
-use crate::replica::metrics::labels;
+use super::seats::seats;
+use crate::base::metrics::{
+    GROUP_LAG, GROUP_LEADER_CHANGES, GROUP_LOG_BYTES, GROUP_REPLICAS, GROUPS, GROUPS_AWAKE, TIMERS_REFUSED,
+};
+use crate::replica::launch::StartedReplica;
+use crate::replica::metrics::{labels, lag};
 use crate::replica::upkeep::ReplicaSet;
-use crate::replica::upkeep::compaction::{Maintained, compact_all, compact_small};
-use crate::replica::upkeep::garbage::{Due, IDLE_AFTER, MIN_BYTES, Policy};
+use crate::replica::upkeep::compaction::{LocalReplica, compact_all};
+use crate::replica::upkeep::garbage::IDLE_AFTER;
+use crate::replica::upkeep::shrinking::{LogFiles, Shrinker};
 use crate::services::groups::catalog::Key;
 use crate::storage::GroupStores;
 
@@ -26,8 +28,6 @@ use crate::storage::GroupStores;
 const SLOW_TICKS: u32 = 10;
 /// While the disk is full, `max_log_bytes` is divided by this number.
 const FULL_DIVISOR: u64 = 16;
-/// However many replicas share [`MIN_BYTES`], one with less than this takes no snapshot to free it.
-const MIN_REPLICA_BYTES: u64 = 16 << 10;
 
 pub(super) struct Upkeep {
     host: Arc<Host>,
@@ -39,37 +39,13 @@ pub(super) struct Upkeep {
     seen: (u64, usize),
     /// Runs [`follow_growth`].
     growth: JoinSet<()>,
-    /// Frees garbage.
-    shrinking: JoinSet<()>,
     attention: Attention,
-    /// Runs [`hand_over_all`] while the disk is full.
-    handover: JoinSet<()>,
-    /// When the upkeep has last looked for garbage, and the bytes in all logs then.
-    looked: (Instant, u64),
-    /// Whether there may be garbage that isn't freed yet.
-    is_unsettled: bool,
-    /// Whether a member may run another program, as of the last tick.
-    is_upgrading: bool,
 }
 
 impl Upkeep {
     pub(super) fn new(host: Arc<Host>) -> Self {
-        let (compaction, growth, shrinking, attention, handover) = Default::default();
-        let (seen, looked) = ((u64::MAX, 0), (Instant::now(), 0));
-        Self {
-            host,
-            compaction,
-            is_stale: true,
-            turn: 0,
-            seen,
-            growth,
-            shrinking,
-            attention,
-            handover,
-            looked,
-            is_unsettled: true,
-            is_upgrading: true,
-        }
+        let (compaction, growth, attention) = Default::default();
+        Self { host, compaction, is_stale: true, turn: 0, seen: (u64::MAX, 0), growth, attention }
     }
 
     pub(super) fn tick(&mut self, factory: &Factory, failed: usize) {
@@ -77,15 +53,15 @@ impl Upkeep {
         // The shared log also finds damage on its own thread. It rewrites the segment from its next write on.
         let is_damaged = factory.stores.scrubber().is_some_and(|log| !log.damage().is_empty());
         if is_damaged {
-            factory.alarm.notify_one();
+            factory.common.alarm.notify_one();
         }
-        let has_worked = factory.any_step.swap(false, Relaxed) || is_damaged;
+        let has_worked = factory.activity.any_step.swap(false, Relaxed) || is_damaged;
         self.is_stale |= has_worked;
         self.host.has_worked.fetch_or(has_worked, Relaxed);
         let node = self.host.identity.id.get().to_string();
         // Skip most scans while nothing changes: scanning thousands of idle replicas would cost more than running them.
         let seen = (self.host.catalog.version(), self.host.replicas().len());
-        self.is_unsettled |= has_worked || self.seen != seen;
+        self.host.may_have_garbage.fetch_or(has_worked || self.seen != seen, Relaxed);
         if std::mem::replace(&mut self.seen, seen) != seen
             || has_worked
             || self.turn == 0
@@ -98,12 +74,6 @@ impl Upkeep {
         gauge!(GROUPS, "node" => node.clone()).set(self.host.catalog.read(|it| it.groups.len()) as f64);
         let is_full = self.host.default.is_full();
         self.host.is_disk_full.store(is_full, Relaxed);
-        while self.handover.try_join_next().is_some() {}
-        if is_full && self.handover.is_empty() {
-            self.handover.spawn(hand_over_all(Arc::clone(&self.host)));
-        } else if !is_full {
-            self.host.not_handed_over.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        }
         while self.compaction.try_join_next().is_some() {}
         if self.compaction.is_empty() && (std::mem::take(&mut self.is_stale) || is_full) {
             let sizes = factory.stores.sizes();
@@ -119,82 +89,50 @@ impl Upkeep {
             let (host, stores) = (Arc::clone(&self.host), factory.stores.clone());
             self.growth.spawn(follow_growth(host, stores, factory.consensus.keep_bytes));
         }
-        while self.shrinking.try_join_next().is_some() {}
-        let is_upgrading = !self.host.default.versions.are_equal(&self.host.default.changes);
-        self.is_unsettled |= std::mem::replace(&mut self.is_upgrading, is_upgrading) != is_upgrading;
-        if self.is_unsettled && self.shrinking.is_empty() && self.looked.0.elapsed() >= IDLE_AFTER / 2 {
-            self.free_garbage(factory);
-        }
-    }
-
-    /// Lets the replicas whose files are mostly garbage take a snapshot. Once the logs have stopped changing, or have lost half of their bytes, it
-    /// shrinks the shared log.
-    fn free_garbage(&mut self, factory: &Factory) {
-        let policy = Policy::new(&factory.driver, &factory.consensus).paused_if(self.is_upgrading);
-        let sizes = factory.stores.sizes();
-        let min_bytes = (MIN_BYTES / (sizes.len() as u64).max(1)).max(MIN_REPLICA_BYTES);
-        let (total, mut due) = (sizes.iter().map(|(_, bytes)| bytes).sum::<u64>(), Vec::new());
-        let (_, before) = std::mem::replace(&mut self.looked, (Instant::now(), total));
-        self.is_unsettled = total != before;
-        for (key, log_bytes) in sizes {
-            let Some(replica) = self.host.replicas().get(&Key(key)).map(|it| it.maintained()) else {
-                continue;
-            };
-            let garbage = replica.garbage(log_bytes, policy, min_bytes);
-            self.is_unsettled |= garbage != Due::Never;
-            if let Due::Now(max_bytes) = garbage {
-                due.push((replica, max_bytes));
-            }
-        }
-        let shrinks = total == before && factory.stores.written_bytes() > 0;
-        if due.is_empty() && !shrinks {
-            return;
-        }
-        let (host, stores) = (Arc::clone(&self.host), factory.stores.clone());
-        self.shrinking.spawn(async move {
-            compact_small(due, policy, (host.election_timeout, &host.environment)).await;
-            if shrinks || stores.sizes().iter().map(|(_, bytes)| bytes).sum::<u64>() < total / 2 {
-                host.environment.blocking(move || stores.shrink()).await;
-            }
-        });
     }
 
     fn look_at_replicas(&self, node: &str) {
         let (mut leading, mut following, mut leaderless, mut awake, mut misplaced) = (0, 0, 0, 0, Vec::new());
         let (mut stalled, mut refused_timers, replicas) = (BTreeSet::new(), 0, self.host.replicas());
-        let largest = replicas.values().max_by_key(|it| it.stored.snapshot_bytes());
+        let largest = replicas.values().max_by_key(|it| it.local.stored.snapshot_bytes());
         self.host.default.space.set_group_snapshot_room(largest.map(|it| Arc::clone(&it.snapshot_room)));
+        let mut most_lag = 0;
         for replica in replicas.values() {
-            let shown = &replica.shown;
-            stalled.extend(replica.handle.status().stalled.map(|_| replica.key.group()));
-            match shown.leader.load(Relaxed) {
-                0 => leaderless += 1,
-                _ if replica.leads() => leading += 1,
+            let (standing, leads) = (replica.local.view.borrow().standing, replica.local.leads());
+            stalled.extend(replica.local.handle.status().stalled.map(|_| replica.key.group()));
+            if leads {
+                most_lag = lag(&replica.local.view.borrow().matched).into_values().fold(most_lag, u64::max);
+            }
+            match standing.leader {
+                None => leaderless += 1,
+                _ if leads => leading += 1,
                 _ => following += 1,
             }
-            awake += u32::from(!shown.is_asleep.load(Relaxed));
-            if replica.leads() && !replica.is_preferred.load(Relaxed) {
+            awake += u32::from(!standing.is_asleep);
+            if leads && !replica.is_preferred.load(Relaxed) {
                 misplaced.push(replica.key);
             }
             refused_timers += replica.feed.take_refused_timers();
             if self.turn == 0 {
-                replica.feed.trim(if shown.has_worked.swap(false, Relaxed) { WATCH_BYTES } else { 0 });
+                replica.feed.trim(if replica.has_worked.swap(false, Relaxed) { WATCH_BYTES } else { 0 });
             }
         }
         drop(replicas);
         self.host.default.other_stall.send_replace(stalled.first().and_then(|it| self.host.stall_of(*it)));
-        self.host.surveyor.local.set_stalled(stalled);
+        self.host.default.changes.health.set_stalled(stalled);
         *self.host.misplaced.lock().unwrap_or_else(PoisonError::into_inner) = misplaced;
         for (state, count) in [("leading", leading), ("following", following), ("leaderless", leaderless)] {
             gauge!(GROUP_REPLICAS, "node" => node.to_owned(), "state" => state).set(f64::from(count));
         }
         counter!(TIMERS_REFUSED, labels(self.host.identity)).increment(refused_timers);
+        counter!(GROUP_LEADER_CHANGES, labels(self.host.identity)).increment(0);
+        gauge!(GROUP_LAG, "node" => node.to_owned()).set(most_lag as f64);
         gauge!(GROUPS_AWAKE, "node" => node.to_owned()).set(f64::from(awake));
     }
 
     pub(super) async fn close(&mut self) {
         self.attention.close().await;
-        for tasks in [&mut self.compaction, &mut self.growth, &mut self.shrinking, &mut self.handover] {
+        for tasks in [&mut self.compaction, &mut self.growth] {
             tasks.shutdown().await;
         }
     }
@@ -232,7 +170,7 @@ fn longest(
     mut sizes: Vec<(u64, u64)>,
     limit: u64,
     keep_bytes: u64,
-) -> Option<Vec<(Maintained, bool)>> {
+) -> Option<Vec<(LocalReplica, bool)>> {
     let mut total = sizes.iter().map(|(_, bytes)| bytes).sum::<u64>();
     if total <= limit {
         return None;
@@ -243,17 +181,34 @@ fn longest(
         total -= bytes;
         // Keep the last entries for followers that are a little behind, unless the snapshot would then free too little.
         let purges_all = limit == 0 || bytes <= keep_bytes.saturating_mul(2);
-        longest.extend(host.replicas().get(&Key(key)).map(|replica| (replica.maintained(), purges_all)));
+        longest.extend(host.replicas().get(&Key(key)).map(|replica| (replica.local.clone(), purges_all)));
     }
     Some(longest)
 }
 
-/// What the node's scrub and its repair of damaged files look after.
+/// What the node's scrub, its repair of damaged files and its handovers look after.
 pub(super) fn replica_set(host: &Arc<Host>, factory: &Factory) -> ReplicaSet {
-    let host = Arc::clone(host);
+    let (host, seated) = (Arc::clone(host), Arc::clone(host));
     ReplicaSet {
+        seats: Box::new(move |group| seated.catalog.read(|it| seats(&seated, it, group))),
         shared: factory.stores.scrubber(),
-        replicas: Box::new(move || host.replicas().values().map(|replica| replica.maintained()).collect()),
-        alarm: Arc::clone(&factory.alarm),
+        replicas: Box::new(move || host.replicas().values().map(|replica| replica.local.clone()).collect()),
+        alarm: Arc::clone(&factory.common.alarm),
+    }
+}
+
+/// Gives back the space of groups that have become small.
+pub(super) fn collect_garbage(
+    node: &StartedReplica,
+    host: Arc<Host>,
+    stores: GroupStores,
+) -> impl Future<Output = ()> + use<> {
+    let shrinker = Shrinker::new(LogFiles::Shared(stores), &node.options, node.environment.clone());
+    let upkeep = Arc::clone(&node.upkeep);
+    async move {
+        let find = |key| host.replicas().get(&Key(key)).map(|it| it.local.clone());
+        upkeep
+            .collect_garbage(&shrinker, IDLE_AFTER / 2, &find, &|| host.may_have_garbage.swap(false, Relaxed))
+            .await;
     }
 }

@@ -75,7 +75,7 @@ async fn hand_over(group: &DefaultReplica, term: u64, elected_at: Instant, conne
     if group.require_leader() != Ok(term) || group.members().is_joint() {
         return;
     }
-    let caught_up = changes.view.borrow().caught_up.clone();
+    let caught_up = changes.replica.view.borrow().caught_up();
     let ready = caught_up.into_iter().filter(|id| connected.contains(id));
     let Some(to) = changes.priorities.policy().successor(changes.priorities.now(), elected_at, ready) else {
         return;

@@ -8,7 +8,7 @@ use synod_node::Consistency;
 use synod_transport::ids::{LogIndex, NodeId};
 use tokio::time::timeout;
 
-use super::readiness::Readiness;
+use super::readiness::{Readiness, Unready};
 use super::running::RunningNode;
 use crate::locks::LockPage;
 use crate::net::rpc::{NodeStatus, Request, Response, Rpc};
@@ -22,8 +22,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// How many holders of locks are listed.
 const MAX_LOCKS: usize = 100;
 
-/// Looks at a node without keeping it running. All errors are sentences for an operator.
-pub(crate) struct Health {
+/// Looks at a node without keeping it running.
+pub(crate) struct Reporter {
     pub(crate) readiness: Readiness,
     app: AppType,
     hosts_groups: bool,
@@ -33,11 +33,12 @@ pub(crate) struct Health {
 /// What the status page shows.
 pub(crate) struct Report {
     pub(crate) status: NodeStatus,
+    pub(crate) problems: Vec<String>,
     pub(crate) members: Vec<MemberReport>,
     /// Read from this node's own state, so the locks are shown even without a quorum.
-    pub(crate) locks: Result<LockPage, String>,
+    pub(crate) locks: Result<LockPage, Response>,
     /// `None` if the node hosts no groups.
-    pub(crate) groups: Option<Result<Redundancy, String>>,
+    pub(crate) groups: Option<Result<Redundancy, Response>>,
 }
 
 pub(crate) struct MemberReport {
@@ -49,7 +50,7 @@ pub(crate) struct MemberReport {
     pub(crate) lag: Option<u64>,
 }
 
-impl Health {
+impl Reporter {
     pub(crate) fn new(node: &RunningNode, app: AppType) -> Self {
         Self {
             readiness: Readiness::new(node),
@@ -59,15 +60,12 @@ impl Health {
         }
     }
 
-    pub(crate) async fn report(&self) -> Result<Report, String> {
+    pub(crate) async fn report(&self) -> Result<Report, Unready> {
         let group = self.readiness.running()?;
         let log = SharedLog::new(Arc::clone(&group), self.app);
         let locks = timeout(TIMEOUT, log.read_locks(Consistency::Stale, |locks| locks.first_page(MAX_LOCKS)));
         let (locks, lag, groups) = tokio::join!(locks, self.lag(), self.groups());
-        let locks = match locks {
-            Ok(locks) => locks.map_err(|response| response.to_string()),
-            Err(_) => Err("the application is busy".to_owned()),
-        };
+        let locks = locks.unwrap_or_else(|_| Err(Response::Busy("the application is busy".to_owned())));
         let members = group.members();
         let members = members.iter().map(|(id, member)| MemberReport {
             id: id.get(),
@@ -76,18 +74,24 @@ impl Health {
             is_connected: group.changes.peers.reached(id).is_some(),
             lag: lag.as_ref().and_then(|lag| lag.get(&id).copied()),
         });
-        Ok(Report { status: group.node_status(), members: members.collect(), locks, groups })
+        Ok(Report {
+            status: group.node_status(),
+            problems: group.details().problems,
+            members: members.collect(),
+            locks,
+            groups,
+        })
     }
 
-    async fn groups(&self) -> Option<Result<Redundancy, String>> {
+    async fn groups(&self) -> Option<Result<Redundancy, Response>> {
         let cluster = self.cluster.upgrade().filter(|_| self.hosts_groups)?;
         // Allow a longer timeout, because a node that doesn't respond delays the answer by an election timeout.
         Some(match timeout(TIMEOUT * 3, cluster.request(Request::Redundancy)).await {
             Ok(Response::Done(reply)) => {
-                minicbor_serde::from_slice(&reply).map_err(|error| error.to_string())
+                minicbor_serde::from_slice(&reply).map_err(|error| Response::Unsupported(error.to_string()))
             }
-            Ok(response) => Err(response.to_string()),
-            Err(_) => Err("the default group doesn't answer".to_owned()),
+            Ok(response) => Err(response),
+            Err(_) => Err(Response::NotDone("the default group doesn't answer".to_owned())),
         })
     }
 

@@ -1,0 +1,97 @@
+//! What a replica can do, and why not. It travels in CBOR, so later versions can add causes.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+/// The number of the default group.
+pub(crate) const DEFAULT_GROUP: u64 = 0;
+
+/// Something that is wrong with a node or a replica.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, thiserror::Error)]
+pub(crate) enum Cause {
+    #[error("the disk is full")]
+    DiskFull,
+    #[error("a sync is overdue")]
+    SyncOverdue,
+    /// Only a checkup finds this cause and the next one.
+    #[error("a write to the data directory has failed")]
+    WriteFailed,
+    #[error("the log of the default group is far behind")]
+    Behind,
+    #[error("a replica is stalled")]
+    Stalled,
+    #[error(
+        "the TLS certificate or secret on the disk is expired or was refused, so a restart would fail; correct the files"
+    )]
+    Certificate,
+    #[error(
+        "`bootstrap` lists no other node, so a start without data could create a second cluster; set `join_only`, or list all voters"
+    )]
+    MayCreateCluster,
+    #[error("grants of locks are suspended since a restore; run `synodctl resume-locks`")]
+    LocksSuspended,
+    #[error("a later version reports a problem")]
+    #[serde(other)]
+    Unknown,
+}
+
+impl Cause {
+    /// The causes that have a series in the gauge `synod_problem`, each with its label.
+    pub(crate) const LABELS: [(Self, &str); 4] = [
+        (Self::SyncOverdue, "sync_overdue"),
+        (Self::Certificate, "certificate"),
+        (Self::MayCreateCluster, "may_create_cluster"),
+        (Self::LocksSuspended, "locks_suspended"),
+    ];
+}
+
+/// The health of all replicas on a node. They share most causes, so its size doesn't grow with the number of healthy ones.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct NodeHealth {
+    pub(crate) causes: BTreeSet<Cause>,
+    /// The groups whose replica votes, but is stalled, hangs, or differs from the majority.
+    pub(crate) stalled: BTreeSet<u64>,
+}
+
+/// The health of one replica. Each field says why it can't do that.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Health {
+    pub(crate) store: Option<Cause>,
+    pub(crate) apply: Option<Cause>,
+    pub(crate) restart: Option<Cause>,
+}
+
+impl NodeHealth {
+    pub(crate) fn of(&self, group: u64) -> Health {
+        let find = |causes: &[Cause]| causes.iter().copied().find(|it| self.causes.contains(it));
+        let behind = find(&[Cause::Behind]).filter(|_| group == DEFAULT_GROUP);
+        Health {
+            store: find(&[Cause::DiskFull, Cause::SyncOverdue, Cause::WriteFailed]).or(behind),
+            apply: self.stalled.contains(&group).then_some(Cause::Stalled).or(find(&[Cause::Stalled])),
+            restart: find(&[Cause::Certificate]),
+        }
+    }
+}
+
+impl Health {
+    /// A node that is stopping can't lead either, and reports no health at all.
+    pub(crate) fn can_lead(self) -> bool {
+        self.store.is_none() && self.apply.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cause_of_a_later_version_hides_no_other() {
+        let later = minicbor_serde::to_vec(serde_json::json!({ "causes": ["Flooded", "DiskFull"] })).unwrap();
+        assert_eq!(
+            minicbor_serde::from_slice::<NodeHealth>(&later).unwrap().of(7).store,
+            Some(Cause::DiskFull)
+        );
+    }
+}

@@ -1,0 +1,87 @@
+//! Asks members for their health.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+use synod_transport::ids::NodeId;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Changes;
+use crate::net::rpc::{Request, Response, Target};
+use crate::replica::reports::{Depth, Report, Reports};
+
+impl Changes {
+    /// Asks these members at once. They may include this node.
+    pub(crate) async fn reports(&self, nodes: BTreeSet<NodeId>, depth: Depth) -> Reports {
+        let ask = async |node| {
+            let recent = self.poller.recent().get(&node).filter(|_| matches!(depth, Depth::Recent)).cloned();
+            if let Some((_, report)) = recent {
+                return Some((node, report?));
+            }
+            let report = if node == self.id {
+                Some(self.own_report(depth).await)
+            } else {
+                self.poll(node, depth).await
+            };
+            self.poller.recent().insert(node, (Instant::now(), report.clone()));
+            Some((node, report?))
+        };
+        Reports(join_all(nodes.into_iter().map(ask)).await.into_iter().flatten().collect())
+    }
+
+    async fn own_report(&self, depth: Depth) -> Report {
+        let health = match depth {
+            Depth::Checkup { committed } => self.health.check_up(committed).await,
+            _ => self.health.get(),
+        };
+        let mut unreached = self.members().ids().ids().to_vec();
+        unreached.retain(|id| *id != self.id && self.peers.reached(*id).is_none());
+        Report { health, unreached, serving_since: None }
+    }
+
+    async fn poll(&self, node: NodeId, depth: Depth) -> Option<Report> {
+        let period = self.poller.election_timeout;
+        let limit = match depth {
+            Depth::Recent | Depth::Quick => period / 2,
+            Depth::Patient | Depth::Checkup { .. } => self.health.overdue_after.saturating_add(period),
+        };
+        let disconnected = async {
+            while self.peers.reached(node).is_some() {
+                sleep(period / 8).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = disconnected => None,
+            report = timeout(limit, self.request_report(node, depth)) => report.ok()?,
+        }
+    }
+
+    async fn request_report(&self, node: NodeId, depth: Depth) -> Option<Report> {
+        // Several members may advertise one name.
+        let (target, members) = (Target::Address(self.peers.reached(node)?), self.members());
+        let checkup = if let Depth::Checkup { committed } = depth {
+            Some(Request::Checkup { committed })
+        } else {
+            None
+        };
+        for request in checkup.into_iter().chain([Request::DESCRIBE]) {
+            match self.poller.router.request_to(&target, request).await {
+                Response::Description(peer) if peer.id == Some(node.get()) => {
+                    let missed = members
+                        .iter()
+                        .filter(|(id, it)| *id != node && !peer.connected.contains(&it.store.0));
+                    return Some(Report {
+                        health: peer.health(),
+                        serving_since: peer.serving_since,
+                        unreached: missed.map(|(id, _)| id).collect(),
+                    });
+                }
+                Response::Unsupported(_) => {}
+                _ => return None,
+            }
+        }
+        // A release that knows neither request counts as healthy.
+        Some(Report::default())
+    }
+}

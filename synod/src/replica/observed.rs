@@ -1,0 +1,255 @@
+//! Wraps the protocol of any replica, and shows its members, its leader and its progress to the node.
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use synod_membership::configuration::{ChangeError, Configuration, History, Request};
+use synod_mux::Quiescent;
+use synod_node::{CommandError, Control};
+use synod_transport::ids::{LogIndex, NodeId, Position};
+use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Message as _};
+use synod_transport::quorum::{NodeSet, Situation};
+use synod_transport::replication::{Command, News, ReplicatedLog};
+use synod_transport::store::HardState;
+use synod_transport::time::Instant;
+use synod_transport::trace::Value;
+use tokio::sync::watch;
+
+use super::metrics::meter::ProtocolMeter;
+use super::stored::Stored;
+
+type Told = News<Configuration, ChangeError>;
+
+/// What a replica knows about its group.
+#[derive(Clone, Debug)]
+pub(crate) struct View {
+    /// The latest configuration, and the entry that contains it.
+    pub(crate) members: (Position, Configuration),
+    /// On a leader: up to which index the log of each member matched at the last heartbeat.
+    pub(crate) matched: BTreeMap<NodeId, LogIndex>,
+    /// A change of this field alone doesn't notify watchers.
+    pub(crate) standing: Standing,
+}
+
+/// The part of a [`View`] that is current after every step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Standing {
+    pub(crate) leader: Option<NodeId>,
+    /// `None` unless this replica leads.
+    pub(super) situation: Option<Situation>,
+    /// Whether the latest configuration is committed.
+    pub(crate) is_committed: bool,
+    pub(crate) is_asleep: bool,
+}
+
+impl View {
+    /// On a leader: the other voters that answer and have caught up.
+    pub(crate) fn caught_up(&self) -> Vec<NodeId> {
+        self.other_voters(|now| now.live.and(now.caught_up))
+    }
+
+    pub(super) fn has_caught_up(&self, member: NodeId) -> bool {
+        self.standing
+            .situation
+            .zip(self.members.1.ids().slot(member))
+            .is_some_and(|(now, slot)| now.caught_up.contains(slot))
+    }
+
+    fn other_voters(&self, choose: fn(&Situation) -> NodeSet) -> Vec<NodeId> {
+        let (Some(now), (_, members)) = (self.standing.situation, &self.members) else { return Vec::new() };
+        let ids = choose(&now).slots().filter_map(|slot| members.ids().id(slot));
+        ids.filter(|id| *id != now.leader && members.votes(*id)).collect()
+    }
+}
+
+/// Does what differs between the default group and the others, at the start and after each step.
+pub(crate) trait Observer: Send {
+    fn observe(&mut self, seen: &Observation<'_>);
+}
+
+pub(crate) struct Observation<'a> {
+    pub(crate) trigger: Trigger,
+    pub(crate) history: &'a History,
+    pub(crate) has_new_members: bool,
+    pub(crate) commit: LogIndex,
+    pub(crate) standing: Standing,
+}
+
+/// What has caused a step.
+#[derive(Clone, Copy)]
+pub(crate) enum Trigger {
+    Start,
+    Timer(Instant),
+    Receipt,
+    /// A chunk of a snapshot, with its offset.
+    Chunk(u64),
+    Other,
+}
+
+/// Gives commands to a protocol, whichever it is.
+#[async_trait]
+pub(crate) trait Operate: Send + Sync {
+    async fn command(&self, command: Command<Request>) -> Result<Told, CommandError>;
+}
+
+#[async_trait]
+impl<M: Machine<Command = Command<Request>, News = Told>> Operate for Control<M> {
+    async fn command(&self, command: Command<Request>) -> Result<Told, CommandError> {
+        Control::command(self, command).await
+    }
+}
+
+/// The protocol `L`, by itself or with the ability to sleep.
+pub(super) trait Runs<L>: Machine<Command = Command<Request>, News = Told> {
+    /// Also returns whether it sleeps.
+    fn protocol(&mut self) -> (&mut L, bool);
+}
+
+impl<L: ReplicatedLog<History>> Runs<L> for L {
+    fn protocol(&mut self) -> (&mut L, bool) {
+        (self, false)
+    }
+}
+
+impl<L: ReplicatedLog<History>> Runs<L> for Quiescent<L, History> {
+    fn protocol(&mut self) -> (&mut L, bool) {
+        let is_asleep = self.is_asleep();
+        (self.protocol_mut(), is_asleep)
+    }
+}
+
+pub(super) struct Observed<L, M> {
+    machine: M,
+    pub(super) view: watch::Sender<View>,
+    /// What the view has, so that most steps needn't lock it.
+    shown: (Position, Standing),
+    observer: Box<dyn Observer>,
+    meter: ProtocolMeter,
+    stored: Arc<Stored>,
+    protocol: PhantomData<L>,
+}
+
+impl<L: ReplicatedLog<History>, M: Runs<L>> Observed<L, M> {
+    pub(super) fn new(
+        mut machine: M,
+        observer: Box<dyn Observer>,
+        meter: ProtocolMeter,
+        stored: Arc<Stored>,
+    ) -> Self {
+        let ((at, members), standing) = (machine.protocol().0.history().latest(), Standing::default());
+        let view =
+            watch::Sender::new(View { members: (at, members.clone()), matched: BTreeMap::new(), standing });
+        let mut this =
+            Self { machine, view, shown: (at, standing), observer, meter, stored, protocol: PhantomData };
+        this.show(Trigger::Start, true);
+        this
+    }
+
+    fn show(&mut self, trigger: Trigger, has_news: bool) {
+        let (protocol, is_asleep) = self.machine.protocol();
+        let (history, commit, mut situation) = (protocol.history(), protocol.commit(), protocol.situation());
+        let (at, members) = history.latest();
+        if let Some(now) = situation.as_mut().filter(|_| is_asleep) {
+            // A sleeping leader has contacted no member lately, so count all as live. Whoever acts on that asks their nodes first.
+            now.live = NodeSet::first(members.ids().len());
+        }
+        let standing =
+            Standing { leader: protocol.leader(), situation, is_committed: at.index <= commit, is_asleep };
+        let before = std::mem::replace(&mut self.shown, (at, standing));
+        let has_new_members = has_news || at != before.0;
+        let shows_progress = matches!(trigger, Trigger::Timer(_)) || is_asleep != before.1.is_asleep;
+        if has_new_members || shows_progress || standing != before.1 {
+            let matched = || members.ids().ids().iter().zip(protocol.matched().unwrap_or_default());
+            self.view.send_if_modified(|view| {
+                let has_progress = shows_progress && !matched().eq(&view.matched);
+                if has_progress {
+                    view.matched = matched().map(|(id, index)| (*id, *index)).collect();
+                }
+                if has_new_members {
+                    view.members = (at, members.clone());
+                }
+                view.standing = standing;
+                has_new_members || has_progress
+            });
+        }
+        self.observer.observe(&Observation { trigger, history, has_new_members, commit, standing });
+    }
+}
+
+impl<L: ReplicatedLog<History>, M: Runs<L>> Machine for Observed<L, M> {
+    type Message = M::Message;
+    type Command = Command<Request>;
+    type News = Told;
+
+    fn id(&self) -> NodeId {
+        self.machine.id()
+    }
+
+    fn configuration_at(&self, index: LogIndex) -> Option<(Position, Bytes)> {
+        self.machine.configuration_at(index)
+    }
+
+    fn observe(&self) -> Value {
+        self.machine.observe()
+    }
+
+    fn observe_command(&self, command: &Command<Request>) -> Value {
+        self.machine.observe_command(command)
+    }
+
+    fn observe_news(&self, news: &Told) -> Value {
+        self.machine.observe_news(news)
+    }
+
+    fn observe_hard_state(&self, state: &HardState) -> Value {
+        self.machine.observe_hard_state(state)
+    }
+
+    fn peer_down(&mut self, now: Instant, peer: NodeId) {
+        self.machine.peer_down(now, peer);
+    }
+
+    /// Until it is known which voters are stalled too, leadership rotates in the order of the ids.
+    fn resignation(&self) -> Option<Command<Request>> {
+        let view = self.view.borrow();
+        let candidates = match self.stored.successors() {
+            // These have just answered, so it doesn't matter whether the protocol has heard from them.
+            Some(healthy) => {
+                view.other_voters(|now| now.caught_up).into_iter().filter(|id| healthy.contains(id)).collect()
+            }
+            None => view.caught_up(),
+        };
+        candidates.into_iter().min_by_key(|id| (*id < self.id(), *id)).map(|id| Command::Transfer(Some(id)))
+    }
+
+    fn step(
+        &mut self,
+        now: Instant,
+        input: Input<'_, M::Message, Command<Request>>,
+        effects: &mut Effects<M::Message, Told>,
+    ) -> Result<(), Fatal> {
+        let trigger = match &input {
+            Input::Wake => Trigger::Timer(now),
+            Input::Persisted(_) => Trigger::Receipt,
+            Input::Message { message, .. } => {
+                message.chunk().map_or(Trigger::Other, |it| Trigger::Chunk(it.offset))
+            }
+            _ => Trigger::Other,
+        };
+        if let Input::Snapshot { snapshot, .. } = &input {
+            self.machine.protocol().0.set_keep_entries(self.stored.entries_behind(snapshot));
+        }
+        let before = effects.events.len();
+        self.machine.step(now, input, effects)?;
+        let events = effects.events.get(before..).unwrap_or_default();
+        self.meter.observe(now, events, self.machine.protocol().0.commit());
+        self.show(
+            trigger,
+            events.iter().any(|it| matches!(it, Event::News { news: News::Members { .. }, .. })),
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,174 @@
+//! Changes the members and the leader of any group, as far as the health of its replicas allows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::BoxFuture;
+use synod_membership::configuration::{Change, ChangeError, Configuration, Request};
+use synod_node::CommandError;
+use synod_transport::ids::{NodeId, Position};
+use synod_transport::machine::Refusal;
+use synod_transport::replication::{Command, News};
+
+use super::reports::{Depth, Reports, Shortfall};
+use super::steps::{Goal, Step, voters, voters_after};
+use super::upkeep::compaction::LocalReplica;
+use crate::base::error::OperationError;
+use crate::base::message::health::DEFAULT_GROUP;
+
+/// Where the members of a group are. Only in the default group is a member's id that of its node.
+#[derive(Default)]
+pub(crate) struct Seats {
+    pub(crate) nodes: BTreeMap<NodeId, NodeId>,
+    /// The members on other nodes that may lead next, best first.
+    pub(crate) successors: Vec<NodeId>,
+}
+
+/// Asks nodes for their health.
+pub(crate) type Ask<'a> = Box<dyn Fn(BTreeSet<NodeId>, Depth) -> BoxFuture<'a, Reports> + Send + Sync + 'a>;
+
+/// A replica that may lead.
+pub(crate) struct Steering<'a> {
+    pub(super) replica: &'a LocalReplica,
+    pub(super) seats: Seats,
+    pub(super) ask: Ask<'a>,
+}
+
+/// A leader's committed configuration, and its next step towards a goal.
+pub(crate) struct Plan {
+    pub(crate) based_on: Position,
+    pub(crate) members: Configuration,
+    pub(crate) step: Option<Step>,
+}
+
+impl Seats {
+    pub(crate) fn nodes_of<T: FromIterator<NodeId>>(&self, members: &[NodeId]) -> T {
+        members.iter().filter_map(|id| self.nodes.get(id).copied()).collect()
+    }
+}
+
+impl Steering<'_> {
+    /// Only the leader plans changes, because other replicas may not know the current members.
+    pub(crate) fn plan(
+        &self,
+        goal: impl FnOnce(&Configuration) -> Result<Goal, OperationError>,
+    ) -> Result<Plan, OperationError> {
+        let view = self.replica.view.borrow().clone();
+        let ((based_on, members), leader) = (view.members, view.standing.leader);
+        let now = view.standing.situation.ok_or(OperationError::NotLeader { leader })?;
+        if members.is_joint() {
+            return Err(ChangeError::StillJoint.into());
+        }
+        let step = goal(&members)?.next(&members, &now);
+        match view.standing.is_committed {
+            true => Ok(Plan { based_on, members, step }),
+            false => Err(ChangeError::InProgress { latest: based_on }.into()),
+        }
+    }
+
+    /// Takes a step, and waits until it is committed. If that needs another leader, this hands over and names it.
+    pub(crate) async fn take(&self, based_on: Position, step: Step) -> Result<(), OperationError> {
+        if let Step::Change(change) = step {
+            self.check_quorum(&change).await?;
+            match self.command(Command::Change(Request { based_on, change })).await {
+                Err(OperationError::Refused(ChangeError::LeaderLosesVote)) => {}
+                outcome => return outcome,
+            }
+        }
+        self.resign().await?;
+        let standing = self.replica.view.borrow().standing;
+        Err(OperationError::NotLeader { leader: standing.leader.filter(|_| standing.situation.is_none()) })
+    }
+
+    /// Confirms that nothing is left to do, by submitting a change that a leader refuses as a no-op. This replica's own view may be outdated.
+    pub(super) async fn confirm(&self) -> Result<(), OperationError> {
+        let based_on = self.replica.view.borrow().members.0;
+        match self.command(Command::Change(Request { based_on, change: Change::LeaveJoint })).await {
+            Err(OperationError::Refused(ChangeError::NotJoint)) => Ok(()),
+            other => other,
+        }
+    }
+
+    /// Hands over to the best successor. Without one, the protocol takes the voter with the longest log.
+    pub(super) async fn resign(&self) -> Result<(), OperationError> {
+        let candidates = if self.replica.leads() { self.seats.successors.as_slice() } else { &[] };
+        let reports = (self.ask)(self.seats.nodes_of(candidates), Depth::Quick).await;
+        self.transfer(self.successor(&reports, true)).await
+    }
+
+    /// The first successor that has caught up and can lead. A leader that `is_leaving` otherwise takes one that can at least apply commands.
+    pub(crate) fn successor(&self, reports: &Reports, is_leaving: bool) -> Option<NodeId> {
+        let caught_up = self.replica.view.borrow().caught_up();
+        let health =
+            |id: &NodeId| Some((*id, reports.of(*self.seats.nodes.get(id)?, self.replica.stored.group)?));
+        let ready = self.seats.successors.iter().filter(|id| caught_up.contains(id)).filter_map(health);
+        let fit = ready.filter(|(_, it)| it.can_lead() || is_leaving && it.apply.is_none());
+        fit.min_by_key(|(_, it)| !it.can_lead()).map(|(id, _)| id)
+    }
+
+    /// Whether the nodes that have reported could take writes by themselves.
+    pub(super) fn have_quorum(&self, reports: &Reports) -> bool {
+        let voters = voters(&self.replica.view.borrow().members.1);
+        reports
+            .storing(self.replica.stored.group, &self.seats.nodes_of::<Vec<_>>(&voters), voters.len())
+            .is_ok()
+    }
+
+    pub(crate) async fn transfer(&self, to: Option<NodeId>) -> Result<(), OperationError> {
+        self.command(Command::Transfer(to)).await
+    }
+
+    /// Fails unless the new voters answer right now, and a quorum can store entries after the change. The protocol considers a member alive until
+    /// two election timeouts after its last message. A change that soon after a crash could leave no quorum, and no further change could repair that.
+    async fn check_quorum(&self, change: &Change) -> Result<(), OperationError> {
+        let (view, group) = (self.replica.view.borrow().clone(), self.replica.stored.group);
+        let (old, Some(new)) = (voters(&view.members.1), voters_after(&view.members.1, change)) else {
+            return Ok(());
+        };
+        if new.is_empty() {
+            // The protocol refuses that.
+            return Ok(());
+        }
+        let promoted = || new.iter().copied().filter(|id| !old.contains(id));
+        if let Some(behind) = promoted().find(|id| !view.has_caught_up(*id)) {
+            // Any command wakes a sleeping group, so that the learner can catch up.
+            return self.confirm().await.and(Err(ChangeError::NotCaughtUp(behind).into()));
+        }
+        // Another group has just written the entry that adds its learner, so a hanging disk shows without a checkup.
+        let depth = if group == DEFAULT_GROUP { Depth::Checkup { committed: 0 } } else { Depth::Patient };
+        let reports = (self.ask)(self.seats.nodes_of(&[old.as_slice(), &new].concat()), depth).await;
+        let is_silent =
+            |id: &NodeId| self.seats.nodes.get(id).and_then(|it| reports.of(*it, group)).is_none();
+        if let Some(silent) = promoted().find(is_silent) {
+            return Err(ChangeError::NotCaughtUp(silent).into());
+        }
+        let [(was_blocked, could_store), (blocked, can_store)] = [&old, &new].map(|voters| {
+            let nodes: Vec<_> = self.seats.nodes_of(voters);
+            (reports.blocking(&nodes, voters.len()), reports.storing(group, &nodes, voters.len()))
+        });
+        // A group whose disks are full or slow must be able to move to better ones, so refuse only what makes it worse.
+        let is_excused = could_store.is_err() && (blocked.is_none() || was_blocked.is_some());
+        match can_store.map_err(|it| blocked.filter(|_| it != Shortfall::Silent).unwrap_or(it)) {
+            Ok(_) => Ok(()),
+            Err(Shortfall::Unhealthy(..)) if is_excused => Ok(()),
+            Err(Shortfall::Unhealthy(node, cause)) => Err(OperationError::Unhealthy(node, cause.to_string())),
+            Err(_) => Err(new
+                .iter()
+                .copied()
+                .find(is_silent)
+                .map_or(ChangeError::NoLiveQuorum, ChangeError::DeadVoterStays)
+                .into()),
+        }
+    }
+
+    async fn command(&self, command: Command<Request>) -> Result<(), OperationError> {
+        match self.replica.control.command(command).await {
+            Ok(News::Refused(reason)) => Err(reason.into()),
+            Ok(_) => Ok(()),
+            Err(CommandError::Refused(Refusal::NotLeader { leader })) => {
+                Err(OperationError::NotLeader { leader })
+            }
+            Err(CommandError::Refused(_)) => Err(OperationError::Busy),
+            Err(_) => Err(OperationError::Stopped),
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! The state that the protocol, the stores and the upkeep of one replica share.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use synod_transport::ids::NodeId;
+use synod_transport::store::SnapshotMeta;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::upkeep::garbage::Schedule;
+use crate::storage::scrub::{Integrity, Reports};
+use crate::storage::{Latest, Log, Snapshots};
+
+/// What a replica's protocol and stores share with the upkeep.
+pub(crate) struct Stored {
+    /// Zero for the default group.
+    pub(crate) group: u64,
+    /// How many entries usually stay behind a snapshot.
+    keep_entries: u64,
+    /// The next purge removes all entries up to this index, regardless of `keep_entries`.
+    pub(super) purge_through: AtomicU64,
+    /// The highest `purge_through` for which a snapshot has been taken.
+    pub(super) purged: AtomicU64,
+    latest: Arc<Latest>,
+    /// When the replica measures its state to find garbage. The first call of `LocalReplica::garbage` creates it.
+    pub(super) schedule: Mutex<Option<Schedule>>,
+    pub(super) log: Integrity,
+    pub(super) snapshot: Integrity,
+    pub(super) reports: Arc<Reports>,
+    /// While the replica is stalled: the voters that aren't. `None` until they were asked.
+    successors: Mutex<Option<Vec<NodeId>>>,
+    /// When it has last asked for a comparison before the regular one.
+    compared_early: Mutex<Option<Instant>>,
+    /// While the node can't store: whether the replica still led after the latest attempt to hand over.
+    pub(crate) has_no_successor: AtomicBool,
+    /// Why the replica was told to stop.
+    pub(crate) reason: Arc<OnceLock<String>>,
+}
+
+impl Stored {
+    /// From now on, the stores raise the alarm when a read meets damage.
+    pub(crate) fn new(
+        group: u64,
+        (log, snapshots): (&mut Log, &mut Snapshots),
+        keep_entries: u64,
+        alarm: Arc<Notify>,
+    ) -> Arc<Self> {
+        let reports = Arc::new(Reports { alarm, unreadable: 0.into() });
+        let [log, snapshot] = [&mut log.integrity, &mut snapshots.integrity].map(|integrity| {
+            integrity.reports = Some(Arc::clone(&reports));
+            integrity.clone()
+        });
+        let ((purge_through, purged, reason, schedule, successors, compared_early), latest) =
+            (Default::default(), Arc::clone(&snapshots.latest));
+        Arc::new(Self {
+            group,
+            keep_entries,
+            purge_through,
+            purged,
+            latest,
+            schedule,
+            log,
+            snapshot,
+            reports,
+            successors,
+            compared_early,
+            has_no_successor: false.into(),
+            reason,
+        })
+    }
+
+    /// The length of the latest snapshot.
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
+        self.latest.len.load(Relaxed)
+    }
+
+    /// The last index of the latest snapshot.
+    pub(crate) fn snapshot_index(&self) -> u64 {
+        self.latest.index.load(Relaxed)
+    }
+
+    pub(crate) fn successors(&self) -> Option<Vec<NodeId>> {
+        self.successors.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_successors(&self, voters: Option<Vec<NodeId>>) {
+        *self.successors.lock().unwrap_or_else(PoisonError::into_inner) = voters;
+    }
+
+    /// Whether the last early comparison was at least this long ago.
+    pub(crate) fn may_compare_early(&self, interval: Duration) -> bool {
+        self.compared_early
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .is_none_or(|at| at.elapsed() >= interval)
+    }
+
+    pub(crate) fn note_early_comparison(&self) {
+        *self.compared_early.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// How many entries the protocol keeps behind this snapshot.
+    pub(crate) fn entries_behind(&self, snapshot: &SnapshotMeta) -> u64 {
+        self.keep_entries.min(snapshot.at.index.get().saturating_sub(self.purge_through.load(Relaxed)))
+    }
+}

@@ -1,0 +1,112 @@
+//! The stores that a program has chosen for the replicas of groups. All functions block.
+//!
+//! Each store has a directory in `groups-stores`, such as `131073.log`. A replica that has data in a built-in store keeps that one. The shared
+//! log marks each replica that has a custom log, because a replica whose log is lost must not begin again under the same id.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use synod_transport::ids::Position;
+use synod_transport::store::{HardState, LogStore, SnapshotStore, StoreError};
+
+use super::databases::{erase, orphan};
+use super::{Log, OpenError, Snapshots, StoreContext, Threads, quarantine};
+use crate::base::error::StartError;
+use crate::base::os;
+
+pub(crate) const ROOT: &str = "groups-stores";
+const PARTS: [&str; 2] = [LOG, SNAPSHOTS];
+const LOG: &str = "log";
+const SNAPSHOTS: &str = "snapshots";
+/// The hard state of a marked replica in the shared log. No protocol accepts it, so earlier releases don't run that replica.
+const MARK: &[u8] = b"in groups-stores";
+
+type Opener<S> = Option<Arc<dyn Fn(&mut StoreContext) -> Result<Box<S>, OpenError> + Send + Sync>>;
+
+#[derive(Clone, Default)]
+pub(crate) struct CustomStores {
+    pub(crate) log: Opener<dyn LogStore + Send>,
+    pub(crate) snapshots: Opener<dyn SnapshotStore + Send>,
+}
+
+impl CustomStores {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.log.is_none() && self.snapshots.is_none()
+    }
+
+    /// The log of a replica, whose part of the shared log is `shared`.
+    pub(super) fn log(&self, data: &Path, key: u64, mut shared: Log) -> Result<Log, StartError> {
+        let (summary, directory) = (shared.summary(), path(data, key, LOG));
+        let is_marked = summary.hard_state.is_some_and(|it| it.as_bytes() == MARK);
+        let is_new = summary.hard_state.is_none() && summary.last() == Position::ZERO;
+        if !(is_marked || is_new && self.log.is_some()) {
+            return Ok(shared);
+        }
+        if !is_marked && directory.exists() {
+            // A crash has interrupted the first attempt.
+            orphan(&directory).map_err(StoreError::from)?;
+        }
+        let (store, threads) = open(&self.log, &directory)?;
+        let mut log = Log::new(store, 0, threads);
+        if !is_marked {
+            // An empty hard state fits any protocol, and tells this log from one that was created again.
+            log.write(Some(HardState::default()), None)?;
+            os::sync(&directory).map_err(StoreError::from)?;
+            shared.write(Some(HardState::new(MARK).unwrap_or_default()), None)?;
+        } else if log.summary().hard_state.is_none() {
+            return Err(StoreError::Damaged(format!("the log in {} is missing", directory.display())).into());
+        }
+        log.claim = Some(Box::new(shared));
+        Ok(log)
+    }
+
+    /// The snapshot store of a replica, which would otherwise use `shared`.
+    pub(super) fn snapshots(
+        &self,
+        data: &Path,
+        key: u64,
+        shared: Snapshots,
+    ) -> Result<Snapshots, StartError> {
+        let directory = path(data, key, SNAPSHOTS);
+        if shared.newest()?.is_some() || self.snapshots.is_none() && !directory.exists() {
+            return Ok(shared);
+        }
+        open(&self.snapshots, &directory).map(|(store, threads)| Snapshots::new(store, threads))
+    }
+}
+
+/// The keys of the replicas that have a custom store.
+pub(super) fn keys(data: &Path) -> io::Result<Vec<u64>> {
+    let key = |name: &String| name.split_once('.').filter(|(_, part)| PARTS.contains(part))?.0.parse().ok();
+    Ok(quarantine::names(&data.join(ROOT))?.iter().filter_map(key).collect())
+}
+
+pub(super) fn remove(data: &Path, key: u64) -> io::Result<()> {
+    PARTS.iter().try_for_each(|part| erase(&path(data, key, part)))
+}
+
+/// Renames the stores of a damaged replica, so that they outlast it.
+pub(super) fn keep(data: &Path, key: u64) -> io::Result<()> {
+    PARTS.iter().map(|part| path(data, key, part)).filter(|it| it.exists()).try_for_each(|it| orphan(&it))
+}
+
+fn open<S: ?Sized>(opener: &Opener<S>, directory: &Path) -> Result<(Box<S>, Threads), StartError> {
+    let missing = || {
+        format!(
+            "{} needs the `group_log_store` or `group_snapshot_store` that has written it",
+            directory.display()
+        )
+    };
+    let opener = opener.as_ref().ok_or_else(|| StartError::Open(missing().into()))?;
+    let created = directory.parent().into_iter().chain([directory]).try_for_each(quarantine::create);
+    created.map_err(StartError::files("create the directory of a store"))?;
+    let mut context = StoreContext { directory: Some(directory.to_owned()), threads: Threads::default() };
+    let failed =
+        |error: OpenError| error.downcast().map_or_else(StartError::Open, |it| StartError::Store(*it));
+    Ok((opener(&mut context).map_err(failed)?, context.threads))
+}
+
+fn path(data: &Path, key: u64, part: &str) -> PathBuf {
+    data.join(ROOT).join(format!("{key}.{part}"))
+}

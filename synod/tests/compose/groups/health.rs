@@ -1,0 +1,154 @@
+//! A node that answers isn't healthy for that reason.
+
+use std::time::Duration;
+
+use synod::testing::Cluster;
+use synod::{MemoryStorage, Protocol, Start};
+
+use super::{all_grow_to, builder, create, eventually, name, settled_on};
+use crate::compose::{Length, List, PROTOCOLS};
+use crate::support::{Hosts, assert_says, pass, simulate, soon};
+
+type Fault = fn(&MemoryStorage);
+
+const HANG: Duration = Duration::from_secs(3600);
+const SECOND: Duration = Duration::from_secs(1);
+/// Each fault of a disk, and what a node says about it.
+const FAULTS: [(Fault, &str); 2] =
+    [(|it| it.set_full(true), "disk is full"), (|it| it.set_sync_time(HANG), "sync is overdue")];
+
+async fn three(protocol: Protocol) -> Cluster<List> {
+    simulate(3, move |it| builder(it).options(|it| it.protocol = protocol)).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_can_stop_only_if_the_others_can_store() {
+    for (protocol, (fault, cause)) in PROTOCOLS.into_iter().zip(FAULTS) {
+        let cluster = three(protocol).await;
+        let admin = cluster.remote().admin();
+        admin.can_stop(&[3]).await.unwrap();
+        fault(cluster.storage(1));
+        assert_says(admin.can_stop(&[3]).await.unwrap_err(), cause);
+        assert_says(format!("{:?}", cluster.node(1).admin().details().await.unwrap()), cause);
+        admin.can_stop(&[2]).await.unwrap();
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_group_needs_a_node_that_the_default_group_can_spare() {
+    for (fault, cause) in FAULTS {
+        let cluster = simulate(5, builder).await;
+        let (admin, groups) = (cluster.remote().admin(), cluster.remote().groups());
+        create(&groups, 1).await;
+        let mut nodes =
+            Vec::from_iter(settled_on(&groups, |_| true).await[0].replicas.iter().filter_map(|it| it.node));
+        nodes.sort_unstable();
+        fault(cluster.storage(usize::try_from(nodes[2]).unwrap() - 1));
+        let refusal = admin.can_stop(&nodes[..1]).await.unwrap_err();
+        assert_says(&refusal, cause);
+        assert_says(refusal, &name(0));
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_node_cannot_stop_while_it_alone_reaches_the_others() {
+    let cluster = three(Protocol::Raft).await;
+    cluster.network(1).reject(cluster.network(2));
+    pass(SECOND).await;
+    assert_says(cluster.remote().admin().can_stop(&[1]).await.unwrap_err(), "reach each other");
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn no_change_of_members_leaves_a_quorum_that_cannot_store() {
+    let faults: [fn(&mut Hosts); 4] = [
+        |it| it.crash(1),
+        |it| it.memories[1].set_full(true),
+        |it| it.memories[1].set_sync_time(HANG),
+        |it| {
+            it.memories[0].set_full(true);
+            it.memories[1].set_sync_time(HANG);
+        },
+    ];
+    for (protocol, fault) in PROTOCOLS.into_iter().flat_map(|it| faults.map(|fault| (it, fault))) {
+        let mut hosts =
+            Hosts::in_memory(&synod::testing::MemoryNetwork::seeded(1), move |it| it.protocol = protocol);
+        let voter = hosts.start::<List>(0, Start::Bootstrap).await;
+        let _learner = hosts
+            .builder(1, List::default())
+            .options(|it| it.votes = false)
+            .start(hosts.entry(1))
+            .await
+            .unwrap();
+        pass(SECOND).await;
+        fault(&mut hosts);
+        pass(Duration::from_millis(300)).await;
+        assert_says(voter.admin().with_timeout(10 * SECOND).promote(2).await.unwrap_err(), "node 2");
+        hosts.memories[0].set_full(false);
+        pass(2 * SECOND).await;
+        assert_eq!(voter.call(&0).await, Ok(1));
+        voter.admin().remove(2).await.unwrap();
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn clients_move_on_from_any_node_whose_disk_hangs() {
+    for (at, protocol) in (0..3).zip(PROTOCOLS.into_iter().cycle()) {
+        let cluster = three(protocol).await;
+        let mut writers = create(&cluster.remote().groups(), 3).await;
+        let mut readers = writers.clone();
+        for group in 0..3 {
+            readers.push(cluster.node(at).groups().open(&name(group)).await.unwrap());
+        }
+        writers.push(cluster.remote().client());
+        writers[3].call(&0).await.unwrap();
+        all_grow_to(&writers, 2).await;
+        cluster.storage(at).set_sync_time(HANG);
+        for writer in &writers {
+            assert_eq!(writer.call(&0).await, Ok(3), "node {at}");
+        }
+        for reader in readers.iter().chain([&cluster.node(at).client().clone()]) {
+            assert_eq!(reader.ask(&Length).await.or(reader.ask(&Length).await), Ok(3), "node {at}");
+        }
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_host_that_has_booted_once_without_its_volume_gets_its_vote_back() {
+    for protocol in PROTOCOLS {
+        let mut hosts =
+            Hosts::in_memory(&synod::testing::MemoryNetwork::seeded(1), move |it| it.protocol = protocol);
+        let start = async |hosts: &Hosts, at| {
+            soon(hosts.builder(at, List::default()).group_kind("list", List::default).start(hosts.entry(at)))
+                .await
+                .unwrap()
+        };
+        let nodes = [start(&hosts, 0).await, start(&hosts, 1).await, start(&hosts, 2).await];
+        // A group with its only replica on the volume keeps that node a member.
+        for at in 0..3 {
+            nodes[0]
+                .groups()
+                .create(&name(at), synod::groups::GroupSpec::new("list").replicas(1))
+                .await
+                .unwrap();
+        }
+        let members = async || {
+            Vec::from_iter(
+                nodes[0].admin().overview().await.unwrap().members.iter().map(|it| (it.id, it.votes)),
+            )
+        };
+        hosts.crash(2);
+        let volume = std::mem::take(&mut hosts.memories[2]);
+        let _interim = start(&hosts, 2).await;
+        eventually(async || members().await == [(1, true), (2, true), (3, false), (4, true)]).await;
+        hosts.crash(2);
+        hosts.memories[2] = volume;
+        let back = start(&hosts, 2).await;
+        eventually(async || members().await == [(1, true), (2, true), (3, true)]).await;
+        eventually(async || back.check_ready().await.is_ok()).await;
+    }
+}

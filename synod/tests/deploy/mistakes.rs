@@ -1,0 +1,233 @@
+//! An operator skips a step of a restore, or goes on after an error.
+
+use std::time::Duration;
+
+use synod::{DataDirectory, Node, NodeOptions, Protocol, Start};
+use synod_kit::Wait;
+use tokio::io::AsyncWriteExt as _;
+
+use super::hosts::{FIRST, Host, PEERS, assert_formed, assert_waiting, hosts, ip, running};
+use super::restores::{backed_up, restore};
+use super::{PROTOCOLS, SumNode, assert_says, pass, soon};
+use crate::support::free_address;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+async fn details(node: &SumNode) -> String {
+    format!("{:?}", node.admin().details().await.unwrap())
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_nodes_stop_next_to_the_restored_cluster_and_keep_their_data() {
+    for protocol in PROTOCOLS {
+        let (mut hosts, old, directory) = backed_up(protocol).await;
+        old[0].call(&100).await.unwrap();
+        hosts.iter_mut().for_each(Host::crash);
+        restore(&mut hosts[..1], &directory).await;
+        let restored = running([hosts[0].bootstrap()]).await.remove(0);
+        for _ in 0..2 {
+            for starting in [hosts[1].bootstrap(), hosts[2].bootstrap()] {
+                let why = match starting.await.unwrap() {
+                    Ok(node) => soon(node.stopped()).await.unwrap(),
+                    Err(error) => error.to_string(),
+                };
+                assert_says(why, "db-0:7000 belongs to another cluster");
+            }
+        }
+        assert_eq!(restored.call(&1).await, Ok(6));
+        hosts[0].wipe();
+        let mut waiting = [hosts[1].bootstrap(), hosts[2].bootstrap()];
+        assert_waiting(&mut waiting[..1]).await;
+        assert_eq!(
+            running(waiting.into_iter().chain([hosts[0].bootstrap()])).await[0].call(&1).await,
+            Ok(106)
+        );
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_trial_restore_never_stops_the_original() {
+    for is_on_a_member in [false, true] {
+        let (mut hosts, original, directory) = backed_up(Protocol::Raft).await;
+        restore(&mut hosts[2..], &directory).await;
+        if !is_on_a_member {
+            (hosts[2].name, hosts[2].ip) = ("trial".to_owned(), ip(9));
+        }
+        let name = format!("{}:7000", hosts[2].name);
+        let trial = hosts[2].builder().advertise(name).start(Start::Existing).await;
+        pass(MINUTE).await;
+        assert_eq!(original[0].call(&1).await, Ok(6));
+        let serves = match trial {
+            Ok(trial) => trial.check_ready().await.is_ok(),
+            Err(_) => false,
+        };
+        assert_eq!(serves, !is_on_a_member);
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn no_empty_cluster_follows_a_failed_restore_or_recovery() {
+    for recovers in [false, true] {
+        let (mut hosts, _old, directory) = backed_up(Protocol::Raft).await;
+        let [backup, cut, data] = ["backup", "cut", "data"].map(|it| directory.path().join(it));
+        std::fs::write(&cut, &std::fs::read(&backup).unwrap()[..100]).unwrap();
+        hosts.iter_mut().for_each(Host::wipe);
+        let on_disk = || crate::support::local::<super::Sum>(&data).network(hosts[0].network.clone());
+        for builder in [hosts[0].builder(), on_disk()] {
+            assert!(if recovers {
+                builder.recover().await.is_err()
+            } else {
+                builder.restore(&cut).await.is_err()
+            });
+        }
+        assert_says(
+            on_disk().start(Start::Bootstrap).await.unwrap_err(),
+            "repeat it, or empty the directory",
+        );
+        on_disk().restore(&backup).await.unwrap();
+        let mut others = [hosts[1].bootstrap(), hosts[2].bootstrap()];
+        assert_says(hosts[0].bootstrap().await.unwrap().unwrap_err(), "repeat it, or empty the directory");
+        assert_waiting(&mut others).await;
+        hosts[0].builder().restore(&backup).await.unwrap();
+        assert_formed(&running([hosts[0].bootstrap()].into_iter().chain(others)).await).await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_node_says_that_its_cluster_has_outgrown_its_list() {
+    let hosts = hosts(2);
+    let start = async |at: usize| soon(hosts[at].builder().bootstrap(FIRST)).await.unwrap();
+    let first = start(0).await;
+    assert!(!details(&first).await.contains("join_only"));
+    let second = start(1).await;
+    pass(Duration::from_secs(1)).await;
+    assert_says(details(&first).await, "join_only");
+    assert!(!details(&second).await.contains("join_only"));
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_restored_cluster_says_that_its_locks_wait_for_an_operator() {
+    let (mut hosts, _old, directory) = backed_up(Protocol::Raft).await;
+    hosts.iter_mut().for_each(Host::crash);
+    restore(&mut hosts[..1], &directory).await;
+    let node = running([hosts[0].bootstrap()]).await.remove(0);
+    assert_says(node.locks().try_lock("job").await.unwrap_err(), "resume-locks");
+    assert_says(details(&node).await, "resume-locks");
+    node.admin().resume_locks(Duration::ZERO).await.unwrap();
+    pass(MINUTE).await;
+    assert!(!details(&node).await.contains("resume-locks"));
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_node_that_may_only_join_waits_for_its_cluster_after_a_power_cut() {
+    for list in [FIRST, PEERS] {
+        let mut hosts = hosts(3);
+        let named = |host: &Host| host.builder().advertise(format!("{}:7000", host.name));
+        let nodes = running(hosts.iter().map(|it| tokio::spawn(named(it).bootstrap(list)))).await;
+        nodes[0].call(&5).await.unwrap();
+        pass(Duration::from_secs(6)).await;
+        hosts.iter_mut().for_each(Host::crash);
+        let volumes = Vec::from_iter(hosts.iter_mut().map(|it| std::mem::take(&mut it.storage)));
+        let start = |host: &Host| tokio::spawn(named(host).options(|it| it.join_only = true).bootstrap(list));
+        let mut starting = Vec::from_iter(hosts.iter().map(start));
+        assert_waiting(&mut starting[..1]).await;
+        for at in 1..3 {
+            starting[at].abort();
+            hosts[at].crash();
+            hosts[at].storage = volumes[at].clone();
+            starting[at] = start(&hosts[at]);
+        }
+        let nodes = running(starting).await;
+        assert_formed(&nodes).await;
+        assert!(!details(&nodes[0]).await.contains("join_only"));
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_restored_cluster_grants_locks_after_its_longest_ttl() {
+    let (mut hosts, _old, directory) = backed_up(Protocol::Paxos).await;
+    hosts.iter_mut().for_each(Host::crash);
+    restore(&mut hosts[..1], &directory).await;
+    let node =
+        hosts[0].builder().options(|it| it.max_lock_ttl = Some(MINUTE)).bootstrap(PEERS).await.unwrap();
+    pass(MINUTE * 3 / 4).await;
+    assert_says(node.locks().try_lock("job").await.unwrap_err(), "may still be running");
+    pass(MINUTE / 4).await;
+    let _lock = node.locks().try_lock("job").await.unwrap();
+    assert_says(node.locks().with_ttl(2 * MINUTE).try_lock("long job").await.unwrap_err(), "max_lock_ttl");
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_bare_service_does_not_promote_a_learner_that_has_just_stopped() {
+    let (root, addresses) = (tempfile::tempdir().unwrap(), [free_address(), free_address()]);
+    let [mut first, mut second] = ["1", "2"].map(|it| DataDirectory::open(root.path().join(it)).unwrap());
+    first.bootstrap(addresses[0]).unwrap();
+    let voter = Node::start(first, (), NodeOptions::new(addresses[0])).await.unwrap();
+    let write = async || voter.handle().propose(vec![1].into()).await;
+    Wait::DEFAULT.until_async(async || write().await.is_ok()).await;
+    let identity = voter.add_learner(second.store(), addresses[1]).await.unwrap();
+    second.join(identity).unwrap();
+    let learner = Node::start(second, (), NodeOptions::new(addresses[1])).await.unwrap();
+    Wait::DEFAULT.until_async(async || learner.status().committed == voter.status().committed).await;
+    learner.stop().await;
+    pass(Duration::from_millis(300)).await;
+    assert_says(soon(voter.promote(2)).await.unwrap_err(), "2");
+    soon(write()).await.unwrap();
+    voter.stop().await;
+}
+
+#[tokio::test]
+async fn a_list_with_the_port_of_a_web_server_fails_at_once() {
+    let (web, own) = (tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(), free_address());
+    let (list, mut open) = ([own, web.local_addr().unwrap()], Vec::new());
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = web.accept().await {
+            stream.write_all(b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+            open.push(stream);
+        }
+    });
+    let builder = Node::builder(synod::MemoryStorage::new(), super::Sum(0)).listen(own);
+    assert_says(
+        soon(builder.bootstrap(list.map(|it| it.to_string()))).await.unwrap_err(),
+        "correct the list",
+    );
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_restore_on_a_new_host_stops_the_old_nodes_only_if_it_lists_them_as_its_own() {
+    for (list, is_trial) in
+        [(["db-0:7000", "db-1:7000", "new:7000"], false), (["db-0:7000", "db-1:7000", "db-2:7000"], true)]
+    {
+        let (mut hosts, _old, directory) = backed_up(Protocol::Raft).await;
+        hosts.iter_mut().for_each(Host::crash);
+        restore(&mut hosts[2..], &directory).await;
+        (hosts[2].name, hosts[2].ip) = ("new".to_owned(), ip(9));
+        let restored = soon(hosts[2].builder().advertise("new:7000").bootstrap(list)).await.unwrap();
+        let old = running([hosts[0].bootstrap(), hosts[1].bootstrap()]).await;
+        pass(MINUTE / 4).await;
+        assert_eq!(old[0].check_ready().await.is_ok(), is_trial);
+        restored.check_ready().await.unwrap();
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_trial_with_a_copied_list_never_stops_a_single_node() {
+    let (mut hosts, directory) = (hosts(2), tempfile::tempdir().unwrap());
+    let original = soon(hosts[0].builder().bootstrap(FIRST)).await.unwrap();
+    original.admin().backup(directory.path().join("backup")).await.unwrap();
+    original.stop().await;
+    restore(&mut hosts[1..], &directory).await;
+    let _trial = soon(hosts[1].builder().advertise("db-1:7000").bootstrap(FIRST)).await.unwrap();
+    let original = soon(hosts[0].builder().bootstrap(FIRST)).await.unwrap();
+    pass(MINUTE).await;
+    assert_eq!(original.call(&1).await, Ok(1));
+}
