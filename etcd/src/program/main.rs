@@ -37,7 +37,13 @@ enum Task {
     /// Copy a running etcd that has no writers into a new cluster of synod-etcd, with its revisions and leases.
     Import(Import),
     /// After a majority is lost for good: make this stopped node the only member of a new cluster. Give it the node's usual flags.
-    Recover(Box<Flags>),
+    Recover {
+        /// Continue this far ahead of the clock, because an earlier one was ahead.
+        #[arg(long, default_value = "0s", value_name = "TIME", value_parser = humantime::parse_duration)]
+        clock_offset: std::time::Duration,
+        #[command(flatten)]
+        flags: Box<Flags>,
+    },
 }
 
 #[derive(clap::Args)]
@@ -99,7 +105,7 @@ fn run(Cli { task, flags }: Cli) -> anyhow::Result<()> {
                 // Serve on a worker thread, so that no request has to wake the main thread.
                 tokio::spawn(node::serve(flags, signals)).await?
             }
-            Some(Task::Recover(flags)) => node::recover(&flags).await,
+            Some(Task::Recover { clock_offset, flags }) => node::recover(&flags, clock_offset).await,
             Some(Task::Import(task)) => import(task).await,
         }
     })

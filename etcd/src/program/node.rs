@@ -54,8 +54,9 @@ pub(crate) async fn serve(flags: Flags, signals: Signals) -> anyhow::Result<()> 
     tokio::try_join!(serve, async { Ok(signals.run(&node).await?) }).map(drop)
 }
 
-pub(crate) async fn recover(flags: &Flags) -> anyhow::Result<()> {
-    let recovered = builder(flags, &config(flags)?, &mut flags.options()?)?.recover().await;
+pub(crate) async fn recover(flags: &Flags, clock_offset: std::time::Duration) -> anyhow::Result<()> {
+    let builder = builder(flags, &config(flags)?, &mut flags.options()?)?;
+    let recovered = builder.recovery_options(|it| it.clock_offset = clock_offset).recover().await;
     let recovered =
         recovered.context("the recovery has failed; it needs a stopped node that has its data")?;
     writeln!(

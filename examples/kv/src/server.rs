@@ -47,6 +47,9 @@ pub struct Server {
     /// Another host name under which HTTP clients reach this node. Repeat it, or separate names with commas.
     #[arg(long = "http-host", value_name = "NAME", value_delimiter = ',', value_parser = host_of, global = true)]
     hosts: Vec<String>,
+    /// For `recover`: continue this far ahead of the clock, because an earlier one was ahead.
+    #[arg(long, default_value = "0s", value_name = "TIME", value_parser = humantime::parse_duration, global = true)]
+    clock_offset: std::time::Duration,
     #[arg(skip)]
     signals: Option<Signals>,
 }
@@ -110,9 +113,9 @@ impl Server {
                     let identity = NodeIdentity { cluster: ClusterId(0), id: NodeId::new(1) };
                     StaticNode::new(&config.data, identity, [(identity.id, config.address)])?.prepare()?;
                 }
-                ensure!(config.data.exists(), "{} is missing", config.data.display());
+                let builder = Node::builder(config.data, KeyValue::default()).listen(config.address);
                 let recovered =
-                    Node::builder(config.data, KeyValue::default()).listen(config.address).recover().await?;
+                    builder.recovery_options(|it| it.clock_offset = self.clock_offset).recover().await?;
                 println!("entries up to {} were found", recovered.last.index);
                 println!(
                     "after entry {}, writes may be missing although clients got an answer",
