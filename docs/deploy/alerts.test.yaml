@@ -449,3 +449,54 @@ tests:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations:
               summary: A node drops log lines, because its log isn't read fast enough. Check the log collector.
+  - interval: 1m
+    input_series:
+      - series: synod_problem{instance="a", cause="sync_overdue"}
+        values: 1x40
+      - series: synod_problem{instance="a", cause="locks_suspended"}
+        values: 1x40
+      - series: synod_problem{instance="a", cause="may_create_cluster"}
+        values: 1x40
+      - series: synod_problem{instance="b", cause="sync_overdue"}
+        values: 0x40
+      - series: synod_group_leader_changes_total{instance="a"}
+        values: 0+2x40
+      - series: synod_group_replicas{instance="a", state="following"}
+        values: 2x40
+      - series: synod_group_leader_changes_total{instance="b"}
+        values: 0+2x40
+      - series: synod_group_replicas{instance="b", state="following"}
+        values: 100x40
+      - series: synod_group_follower_lag_entries{instance="a"}
+        values: 20000x40
+    alert_rule_test:
+      - alertname: SynodDiskHangs
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, cause: sync_overdue }
+            exp_annotations:
+              summary: A sync is overdue, so this node stores no entries. Check its volume.
+      - alertname: SynodLocksSuspended
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, cause: locks_suspended }
+            exp_annotations:
+              summary: A restored cluster grants no locks. Run synodctl resume-locks.
+      - alertname: SynodMayCreateCluster
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, cause: may_create_cluster }
+            exp_annotations:
+              summary: Without its data, this node could create a second cluster. Set join_only.
+      - alertname: SynodFrequentGroupElections
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: The leaders of the groups change often. Check the disks, the network and election_timeout.
+      - alertname: SynodFollowerLags
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: A follower is far behind the leader.

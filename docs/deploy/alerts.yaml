@@ -76,8 +76,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Syncs are slow. They delay every write, and can cause elections.
+      - alert: SynodFrequentGroupElections
+        expr: sum by (job, instance) (increase(synod_group_leader_changes_total[15m])) > 5 * sum by (job, instance) (max_over_time(synod_group_replicas[15m]))
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The leaders of the groups change often. Check the disks, the network and election_timeout.
       - alert: SynodFollowerLags
-        expr: synod_follower_lag_entries > 10000
+        expr: synod_follower_lag_entries > 10000 or synod_group_follower_lag_entries > 10000
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -94,6 +100,24 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The disk is full. Writes are refused unless a quorum has room.
+      - alert: SynodDiskHangs
+        expr: synod_problem{cause="sync_overdue"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: A sync is overdue, so this node stores no entries. Check its volume.
+      - alert: SynodLocksSuspended
+        expr: synod_problem{cause="locks_suspended"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: A restored cluster grants no locks. Run synodctl resume-locks.
+      - alert: SynodMayCreateCluster
+        expr: synod_problem{cause="may_create_cluster"} == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Without its data, this node could create a second cluster. Set join_only.
       - alert: SynodReplicaStalled
         expr: synod_stalled == 1
         for: 1m
