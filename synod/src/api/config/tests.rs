@@ -18,6 +18,8 @@ protocol = "paxos"
 election_timeout = "1.5s"
 heartbeat_interval = "50 ms"
 votes = false
+join_only = true
+max_lock_ttl = "10m"
 allow_plaintext = true
 
 [tls]
@@ -42,6 +44,7 @@ max_bytes_in_flight = "8MiB"
 max_log_bytes = "1GiB"
 max_moves = 2
 replace_after = "1h"
+use_node_protocol = true
 
 [leader]
 priority = 7
@@ -103,6 +106,8 @@ fn every_key_has_a_variable_that_overrides_the_file() {
         ("SYNOD_ELECTION_TIMEOUT", "1s 500ms"),
         ("SYNOD_HEARTBEAT_INTERVAL", "50ms"),
         ("SYNOD_VOTES", "False"),
+        ("SYNOD_JOIN_ONLY", "true"),
+        ("SYNOD_MAX_LOCK_TTL", "600s"),
         ("SYNOD_ALLOW_PLAINTEXT", "1"),
         ("SYNOD_TLS_SECRET_FILE", ""),
         ("SYNOD_TLS_CERT", "/tls/cert"),
@@ -124,6 +129,7 @@ fn every_key_has_a_variable_that_overrides_the_file() {
         ("SYNOD_GROUPS_MAX_LOG_BYTES", "1GiB"),
         ("SYNOD_GROUPS_MAX_MOVES", "2"),
         ("SYNOD_GROUPS_REPLACE_AFTER", "1h"),
+        ("SYNOD_GROUPS_USE_NODE_PROTOCOL", "true"),
         ("SYNOD_DISK_SCRUB_INTERVAL", "60m"),
         ("SYNOD_LEADER_PRIORITY", "7"),
         ("SYNOD_LEADER_NODES", "db-0, b.example:7000"),

@@ -10,6 +10,7 @@ use synod_transport::quorum::NodeSet;
 
 use super::inventory::{Inventory, Item, Membership};
 use crate::base::message::health::DEFAULT_GROUP;
+use crate::base::quorum::is_majority;
 use crate::replica::reports::{Reports, Shortfall};
 use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry, Key, MemberId};
 use crate::services::groups::info::ReplicaState;
@@ -145,18 +146,21 @@ impl Census {
 
     /// A group that votes on these nodes, and couldn't take writes without them. The default group has no name.
     pub(super) fn shortfall(&self, nodes: &[NodeId], reports: &Reports) -> Option<(Option<&str>, Shortfall)> {
+        let serving = |set: &Voters| {
+            Vec::from_iter(set.iter().filter(|(_, fate)| *fate == Fate::Serving).map(|(node, _)| *node))
+        };
+        // A group whose application has panicked has no quorum anyway, and must not hold up the restarts that repair it.
+        let is_affected = |set: &&Voters| {
+            is_majority(serving(set).len(), set.len())
+                && set.iter().any(|(node, fate)| {
+                    nodes.contains(node) && matches!(fate, Fate::Serving | Fate::Starting)
+                })
+        };
         let find = |group, sets: &[Voters]| {
-            sets.iter()
-                .filter(|set| {
-                    set.iter().any(|(node, fate)| {
-                        nodes.contains(node) && matches!(fate, Fate::Serving | Fate::Starting)
-                    })
-                })
-                .find_map(|set| {
-                    let rest =
-                        set.iter().filter(|(node, fate)| *fate == Fate::Serving && !nodes.contains(node));
-                    reports.can_elect(group, &Vec::from_iter(rest.map(|(node, _)| *node)), set.len()).err()
-                })
+            sets.iter().filter(is_affected).find_map(|set| {
+                let rest = Vec::from_iter(serving(set).into_iter().filter(|it| !nodes.contains(it)));
+                reports.can_elect(group, &rest, set.len()).err()
+            })
         };
         let in_group = |(id, record): (&u64, &CatalogEntry)| find(*id, &self.voters(*id, record));
         let others = || {
