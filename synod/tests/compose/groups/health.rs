@@ -150,5 +150,6 @@ async fn a_host_that_has_booted_once_without_its_volume_gets_its_vote_back() {
         let back = start(&hosts, 2).await;
         eventually(async || members().await == [(1, true), (2, true), (3, true)]).await;
         eventually(async || back.check_ready().await.is_ok()).await;
+        assert!(back.groups().nodes().await.unwrap().iter().all(|it| !it.is_draining));
     }
 }

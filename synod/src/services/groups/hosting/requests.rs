@@ -123,7 +123,8 @@ impl GroupServer {
         self.host.default.catch_up().await?;
         let has_replicas =
             self.host.catalog.read(|it| it.host_of(node).is_some_and(|(_, host)| host.all > 0));
-        if has_replicas && self.host.is_up(node) {
+        // A node that has only just stopped must not be marked as draining, because it may return with its volume.
+        if has_replicas && (node == self.host.identity.id.get() || self.host.is_connected(node)) {
             self.drain(node, Drain::BeforeRemoval).await.map(drop)
         } else {
             Ok(())
