@@ -142,10 +142,12 @@ fn a_secret_that_resembles_a_comment_stays_a_secret() {
         assert_eq!(authorities(&pki, &format!("{secret}\n{SECRET}")).unwrap(), own + &other, "{secret}");
     }
     let sentence = "My grandmother's parrot, Otto, speaks in Latin.";
-    for alone in [sentence, "I don't tell my password to parrots called Otto"] {
+    for alone in
+        [sentence, "I don't tell my password to parrots called Otto", "% correct horse battery staple walrus"]
+    {
         assert_eq!(authorities(&pki, alone).unwrap(), verbatim(alone));
     }
-    assert_invalid(authorities(&pki, "% correct horse battery staple walrus"), "secret", "`# passphrase`");
+    assert_invalid(authorities(&pki, "; correct horse battery staple walrus"), "secret", "`# passphrase`");
     assert_eq!(verbatim(&format!("{sentence}\n{SECRET}")), verbatim(sentence) + &other);
 }
 
