@@ -271,6 +271,33 @@ async fn a_node_that_has_refused_its_renewed_certificate_cannot_stop() {
     assert_says(start(2, expired).await.check_ready().await.unwrap_err(), "node-2-peer.pem");
 }
 
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_node_that_only_its_open_connections_keep_in_the_cluster_cannot_stop() {
+    let (pki, hosts) = (Pki::new(), Hosts::in_memory(&MemoryNetwork::new(), |_| ()));
+    let all = [0, 1, 2].map(|at| pki.tls(&format!("node-{at}"), Role::Peer));
+    let start = |at: usize| {
+        hosts
+            .builder(at, Sum(0))
+            .tls(all[at].clone())
+            .options(|it| it.leader_priority = u8::from(at == 0))
+            .bootstrap(&hosts.addresses[..3])
+    };
+    let nodes = futures_util::future::try_join_all((0..3).map(start)).await.unwrap();
+    pass(Duration::from_secs(10)).await;
+    pki.issue(
+        "node-2",
+        Role::Peer,
+        SystemTime::now() - DAY..SystemTime::now() + Duration::from_secs(3),
+        &pki,
+    );
+    all[2].reload().unwrap();
+    // Certificates expire in real time. Then let the idle connections close.
+    std::thread::sleep(Duration::from_secs(4));
+    pass(Duration::from_secs(120)).await;
+    assert_says(nodes[0].admin().can_stop(&[nodes[2].identity().id.get()]).await.unwrap_err(), "certificate");
+}
+
 /// A host that is so busy that each TLS handshake takes six seconds.
 struct Busy(MemoryNetwork);
 

@@ -14,11 +14,13 @@ pub(crate) enum Cause {
     DiskFull,
     #[error("a sync is overdue")]
     SyncOverdue,
-    /// Only a checkup finds this cause and the next one.
+    /// Only a checkup finds this cause and the next two.
     #[error("a write to the data directory has failed")]
     WriteFailed,
     #[error("the log of the default group is far behind")]
     Behind,
+    #[error("new TLS connections fail, so a restart would too; check the certificates")]
+    NoHandshake,
     #[error("a replica is stalled")]
     Stalled,
     #[error(
@@ -68,9 +70,10 @@ impl NodeHealth {
         let find = |causes: &[Cause]| causes.iter().copied().find(|it| self.causes.contains(it));
         let behind = find(&[Cause::Behind]).filter(|_| group == DEFAULT_GROUP);
         Health {
-            store: find(&[Cause::DiskFull, Cause::SyncOverdue, Cause::WriteFailed]).or(behind),
+            store: find(&[Cause::DiskFull, Cause::SyncOverdue, Cause::WriteFailed, Cause::NoHandshake])
+                .or(behind),
             apply: self.stalled.contains(&group).then_some(Cause::Stalled).or(find(&[Cause::Stalled])),
-            restart: find(&[Cause::Certificate]),
+            restart: find(&[Cause::Certificate, Cause::NoHandshake]),
         }
     }
 }

@@ -200,7 +200,7 @@ impl Router {
         Err((missed, failure))
     }
 
-    async fn send(&self, target: &Target, request: Request) -> Result<Response, Unsent> {
+    pub(crate) async fn send(&self, target: &Target, request: Request) -> Result<Response, Unsent> {
         self.connection(target).request(request).await
     }
 

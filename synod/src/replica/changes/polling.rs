@@ -1,12 +1,14 @@
 //! Asks members for their health.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 
 use futures_util::future::join_all;
 use synod_transport::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Changes;
+use crate::base::message::health::{Cause, NodeHealth};
 use crate::net::rpc::{Request, Response, Target};
 use crate::replica::reports::{Depth, Report, Reports};
 
@@ -66,8 +68,8 @@ impl Changes {
             None
         };
         for request in checkup.into_iter().chain([Request::DESCRIBE]) {
-            match self.poller.router.request_to(&target, request).await {
-                Response::Description(peer) if peer.id == Some(node.get()) => {
+            match self.poller.router.send(&target, request).await {
+                Ok(Response::Description(peer)) if peer.id == Some(node.get()) => {
                     let missed = members
                         .iter()
                         .filter(|(id, it)| *id != node && !peer.connected.contains(&it.store.0));
@@ -77,7 +79,15 @@ impl Changes {
                         unreached: missed.map(|(id, _)| id).collect(),
                     });
                 }
-                Response::Unsupported(_) => {}
+                Ok(Response::Unsupported(_)) => {}
+                // Open connections outlive a certificate, so the member works until it restarts. It has proved nothing else.
+                Err(unsent)
+                    if unsent.kind == ErrorKind::PermissionDenied
+                        && matches!(depth, Depth::Checkup { .. }) =>
+                {
+                    let health = NodeHealth { causes: [Cause::NoHandshake].into(), ..NodeHealth::default() };
+                    return Some(Report { health, ..Report::default() });
+                }
                 _ => return None,
             }
         }

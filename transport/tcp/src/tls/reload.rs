@@ -72,7 +72,7 @@ impl Reloader {
         let refusal = self.warning.lock().unwrap_or_else(PoisonError::into_inner).clone();
         refusal.map(|why| (why, true)).or_else(|| {
             let flaw = Flaw::worst(self.current().flaws(self.is_server.load(Ordering::Relaxed), now))?;
-            Some((flaw.error.to_string(), matches!(flaw.cause, Cause::Expired)))
+            Some((flaw.error.to_string(), matches!(flaw.cause, Cause::Expired | Cause::CaExpired)))
         })
     }
 
