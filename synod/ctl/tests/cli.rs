@@ -319,12 +319,21 @@ async fn a_failed_recovery_says_why_and_leaves_the_directory_fit_for_a_restore()
         fs::create_dir_all(shell.path(directory)).unwrap();
     }
     for (name, entries) in [("missing", None), ("empty", Some(0)), ("volume", Some(1)), ("parent", Some(1))] {
-        assert!(matches!(shell.node(name).recover().await, Err(StartError::Missing(_))), "{name}");
         assert!(
             matches!(shell.node(name).start(Start::Existing).await, Err(StartError::Missing(_))),
             "{name}"
         );
         assert_eq!(shell.path(name).read_dir().ok().map(Iterator::count), entries, "{name}");
+        assert!(matches!(shell.node(name).recover().await, Err(StartError::Missing(_))), "{name}");
+        // A directory with other files is probably the wrong one, and stays as it is.
+        if name == "parent" {
+            assert_eq!(shell.path(name).read_dir().unwrap().count(), 1);
+        } else {
+            assert!(
+                matches!(shell.node(name).start(Start::Bootstrap).await, Err(StartError::RestoreUnfinished)),
+                "{name}"
+            );
+        }
     }
     shell.ok("restore monday volume").await;
 }

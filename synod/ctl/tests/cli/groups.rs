@@ -314,7 +314,10 @@ async fn damage_is_found_and_an_interrupted_restore_is_replaced() {
     }
     fs::write(&changed, [&bytes[..bytes.len() - 1], &[!bytes[bytes.len() - 1]]].concat()).unwrap();
     shell.fails("restore changed new", "the checksum of group").await;
-    assert!(!shell.path("new").exists());
+    assert!(matches!(
+        host(shell.path("new")).start(Start::Bootstrap).await,
+        Err(synod::StartError::RestoreUnfinished)
+    ));
 
     let stop_after_groups = |done, total| assert!(done < total, "this restore is interrupted on purpose");
     let interrupted = || restore(shell.path("monday"), shell.path("new"), stop_after_groups);

@@ -47,6 +47,11 @@ async fn back_up_and_restore(page: &Page) {
     assert_eq!(site.run("reset-time").await.trim(), "groups whose time was set back: 0");
 
     site.follow("Resume locks");
+    assert!(matches!(site.remote().locks().try_lock("job").await, Err(LockError::Unavailable(_))));
+    until("the status names the command", async || {
+        site.run("status").await.contains("resume-locks").then_some(())
+    })
+    .await;
     site.run("resume-locks --after 10min").await;
     site.run("resume-locks --after 0s").await;
     let locks = site.remote().locks();

@@ -44,6 +44,9 @@ async fn bootstrap_and_restart(page: &Page) {
     // The restarts also introduce a preferred leader.
     let preferred = site.name(0);
     for at in 0..3 {
+        site.follow("A cluster that has outgrown its list");
+        assert!(!site.run("status").await.contains("join_only"));
+
         site.follow("Stop a node");
         let name = site.name(at);
         site.set("NODE", &name);
