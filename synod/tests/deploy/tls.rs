@@ -293,7 +293,7 @@ async fn a_node_that_only_its_open_connections_keep_in_the_cluster_cannot_stop()
     );
     all[2].reload().unwrap();
     // Certificates expire in real time. Then let the idle connections close.
-    std::thread::sleep(Duration::from_secs(4));
+    Wait::DEFAULT.until(|| all[2].flaw().is_some());
     pass(Duration::from_secs(120)).await;
     assert_says(nodes[0].admin().can_stop(&[nodes[2].identity().id.get()]).await.unwrap_err(), "certificate");
 }
