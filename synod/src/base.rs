@@ -21,3 +21,5 @@ pub(crate) mod protocol;
 #[cfg(feature = "raft")]
 pub(crate) mod quorum;
 pub(crate) mod retry;
+#[cfg(feature = "raft")]
+pub(crate) mod ticks;

@@ -291,7 +291,7 @@ impl JoinTask {
     async fn until_lonely(&self) -> Option<()> {
         let (mut quiet, mut frames) = (0, 0);
         while quiet < LONELY_TIMEOUTS {
-            sleep(self.group.election_timeout).await;
+            self.group.ticks.next(self.group.election_timeout).await;
             // Return, so that the address is announced again. A copy of this node may have registered its own before it was refused.
             if self
                 .group

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use synod_membership::configuration::Member;
 use synod_tcp::Network;
 use synod_transport::ids::NodeId;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::timeout;
 
 use super::group::DefaultReplica;
 use super::group::claims::CONTESTED;
@@ -27,8 +27,7 @@ pub(crate) const QUIET: Duration = Duration::from_millis(600);
 
 /// Sends beacons to the peers that may be empty.
 pub(super) async fn send(group: Arc<DefaultReplica>, network: Arc<dyn Network>, join_only: bool) {
-    let (mut probes, mut ticks) = (BTreeMap::<String, (Probe, u32)>::new(), interval(INTERVAL));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let (mut probes, mut ticks) = (BTreeMap::<String, (Probe, u32)>::new(), group.ticks.every(INTERVAL));
     loop {
         ticks.tick().await;
         let (receivers, all) = receivers(&group, &group.list);

@@ -8,10 +8,11 @@ use synod_node::{NodeError, Status};
 use synod_tcp::{ConnectionError, Peers, Refusal, Superseded};
 use synod_transport::ids::LogIndex;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::introduction::store_verdict;
+use crate::base::ticks::Ticks;
 use crate::storage::copies::{Lineage, Tracker};
 use crate::storage::record::{NodeRecord, SharedRecord};
 
@@ -19,7 +20,7 @@ use crate::storage::record::{NodeRecord, SharedRecord};
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How often the node checks whether a peer refuses it.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(125);
 
 /// Periodically checkpoints the commit index, which a recovery needs after a cluster has lost its majority. The next start expects the
 /// checkpointed entries in the log. So indexes up to `inherited` are left out, because a joining node has those entries only in its database.
@@ -30,7 +31,7 @@ pub(crate) async fn keep(
     record: SharedRecord,
     (status, other_writes): (watch::Receiver<Status>, Arc<AtomicBool>),
     inherited: LogIndex,
-    peers: Peers,
+    (peers, ticks): (Peers, Ticks),
     reason: Arc<OnceLock<String>>,
     failed: CancellationToken,
     ended: CancellationToken,
@@ -39,7 +40,7 @@ pub(crate) async fn keep(
     let lineage = record.with(|record| Lineage::load(&record.identity)).await;
     let mut tracker = lineage.inspect_err(|error| tracing::warn!("{error}")).map(Tracker::new).ok();
     while is_running {
-        is_running = timeout(CHECK_INTERVAL, ended.cancelled()).await.is_err();
+        is_running = ended.run_until_cancelled(ticks.next(CHECK_INTERVAL)).await.is_some();
         let verdict = verdict(&peers).filter(|_| !failed.is_cancelled());
         let is_outdated = verdict.is_some();
         if let Some(tracker) = &mut tracker {

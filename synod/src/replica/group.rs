@@ -26,6 +26,7 @@ use crate::base::error::OperationError;
 use crate::base::message::SnapshotReport;
 use crate::base::message::health::{Cause, DEFAULT_GROUP, NodeHealth};
 use crate::base::message::program::{Candidacy, NodeDetails};
+use crate::base::ticks::Ticks;
 use crate::net::rpc::{
     Description, InitialCluster, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target,
 };
@@ -42,6 +43,7 @@ pub(crate) struct DefaultReplica {
     /// Where others reach this node.
     pub(crate) address: SocketAddr,
     pub(crate) election_timeout: Duration,
+    pub(crate) ticks: Ticks,
     /// Whether this node asks for a promotion after it has joined.
     pub(crate) asks_for_vote: bool,
     /// False until a join is finished.

@@ -44,6 +44,7 @@ use crate::base::error::StartError;
 use crate::base::message::health::DEFAULT_GROUP;
 use crate::base::options::{NodeOptions, leader};
 use crate::base::retry::Retry;
+use crate::base::ticks::Ticks;
 use crate::net::endpoint::{Channel, Endpoint, Ports};
 use crate::net::rpc::{InitialCluster, Router};
 use crate::net::security::Security;
@@ -226,6 +227,7 @@ impl BoundNode {
             (self.engine.assemble)(&common, blueprint, Attachment::Own(Box::new(network)))?;
         let names = Names::new(store, self.name.clone(), names);
         let group = DefaultReplica {
+            ticks: Ticks::new(),
             status: replica.handle.watch(),
             handle: replica.handle.clone(),
             reason: Arc::clone(&replica.stored.reason),
@@ -337,7 +339,7 @@ impl BoundNode {
             record.clone(),
             (group.status.clone(), Arc::clone(&group.other_writes)),
             group.handle.status().applied_index,
-            group.changes.peers.clone(),
+            (group.changes.peers.clone(), group.ticks),
             Arc::clone(&group.reason),
             failed.clone(),
             ended.clone(),

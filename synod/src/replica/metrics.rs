@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use metrics::{Label, counter, gauge};
 use synod_transport::ids::{LogIndex, NodeId};
-use tokio::time::sleep;
 
 use super::group::DefaultReplica;
 use crate::base::message::health::Cause;
@@ -40,13 +39,13 @@ pub(super) async fn sample(group: Arc<DefaultReplica>) {
     let fast = async {
         loop {
             gauges.set(&group);
-            sleep(SAMPLE_INTERVAL).await;
+            group.ticks.next(SAMPLE_INTERVAL).await;
         }
     };
     let descriptions = async {
         loop {
             describe();
-            sleep(SLOW_INTERVAL).await;
+            group.ticks.next(SLOW_INTERVAL).await;
         }
     };
     tokio::join!(fast, descriptions);

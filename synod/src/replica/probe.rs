@@ -116,7 +116,7 @@ pub(super) async fn log_leaders(group: Arc<DefaultReplica>) {
 pub(super) async fn watch_peers(group: Arc<DefaultReplica>) {
     let mut due = Watched { own: group.identity.id, peers: BTreeMap::new() };
     loop {
-        sleep(group.election_timeout).await;
+        group.ticks.next(group.election_timeout).await;
         let (members, peers, now) = (group.members(), &group.changes.peers, Instant::now());
         due.retain(|id| members.get(id).is_some());
         for (id, member) in members.iter().filter(|(id, _)| *id != group.identity.id) {

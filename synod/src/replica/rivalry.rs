@@ -65,7 +65,7 @@ async fn track_tenure(group: &DefaultReplica) {
             .send_replace(Some(reports.0.values().filter_map(|it| it.serving_since).fold(now, u64::min)));
         let mut leaderless = 0;
         while leaderless < LAPSE_TIMEOUTS {
-            sleep(group.election_timeout).await;
+            group.ticks.next(group.election_timeout).await;
             leaderless = if group.status.borrow().leader.is_some() { 0 } else { leaderless + 1 };
         }
         group.serving_since.send_replace(None);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use synod_transport::store::StoreError;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::group::DefaultReplica;
 use super::lifecycle::Lifecycle;
@@ -37,7 +37,6 @@ pub(crate) struct Upkeep {
     pub(crate) monitor: Monitor,
     options: DiskOptions,
     environment: Environment,
-    started: Instant,
     /// Changes whenever a full disk has room again.
     freed: watch::Sender<()>,
 }
@@ -62,7 +61,7 @@ impl Upkeep {
         environment: Environment,
     ) -> Arc<Self> {
         let freed = watch::Sender::new(());
-        Arc::new(Self { group, monitor, options, environment, started: Instant::now(), freed })
+        Arc::new(Self { group, monitor, options, environment, freed })
     }
 
     /// Starts the tasks for the default group and the free space.
@@ -137,7 +136,7 @@ impl Upkeep {
     async fn watch_tls(&self) {
         loop {
             self.group.changes.health.set_tls_flaw(self.group.security.flaw(false).await);
-            sleep(TLS_INTERVAL).await;
+            self.group.ticks.next(TLS_INTERVAL).await;
         }
     }
 
@@ -158,10 +157,8 @@ impl Upkeep {
         );
     }
 
-    /// Waits for the next tick. All loops tick at the same instants, because waking the runtime costs more than their work.
     async fn tick(&self) {
-        let past = self.started.elapsed().as_nanos() % TICK.as_nanos();
-        sleep(TICK.saturating_sub(Duration::from_nanos(u64::try_from(past).unwrap_or(0)))).await;
+        self.group.ticks.next(TICK).await;
     }
 
     /// Runs `look` with the monitor of the stores, on a blocking thread.

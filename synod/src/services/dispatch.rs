@@ -189,7 +189,7 @@ pub(crate) async fn compare_states(log: Arc<SharedLog>, every: Duration) {
 pub(crate) async fn keep_settings(services: Arc<Services>) {
     let (group, settings) = (&*services.group, services.configured());
     loop {
-        sleep(SETTINGS_INTERVAL).await;
+        group.ticks.next(SETTINGS_INTERVAL).await;
         if group.require_leader().is_ok() && settings.are_due_for_timers() {
             settings.refresh(group).await;
         }
@@ -227,7 +227,7 @@ pub(crate) async fn guard_watches(group: Arc<DefaultReplica>, feed: Feed) {
     let (period, mut contact) = (group.election_timeout, Instant::now());
     loop {
         let applied = group.status.borrow().applied_index;
-        sleep(period / 2).await;
+        group.ticks.next(period / 2).await;
         let has_progress = group.status.borrow().applied_index > applied;
         if has_progress || !feed.was_watched() || reaches_quorum(&group).await {
             contact = Instant::now();

@@ -92,7 +92,10 @@ impl Surveyor {
             };
             self.set_gauges(survey.as_deref());
             let is_well = survey.is_some_and(|it| it.troubled.is_empty());
-            sleep(self.group.election_timeout * if is_well { SURVEY_TIMEOUTS } else { 1 }).await;
+            self.group
+                .ticks
+                .next(self.group.election_timeout * if is_well { SURVEY_TIMEOUTS } else { 1 })
+                .await;
         }
     }
 

@@ -65,7 +65,7 @@ impl Supervisor {
     pub(crate) async fn keep(self: Arc<Self>, condition: Condition) {
         let replica = &self.node.changes.replica;
         loop {
-            sleep(self.node.election_timeout).await;
+            self.node.ticks.next(self.node.election_timeout).await;
             if needs_attention(&replica.handle, &condition) {
                 let node = Arc::clone(&self.node);
                 let voters = move || {

@@ -21,6 +21,8 @@ use crate::storage::{Location, Monitor, Volume};
 
 /// The shortest pause between two snapshots that are meant to free space. The pause is also at least ten times as long as the last one took.
 const RECLAIM_PAUSE: Duration = Duration::from_secs(5);
+/// A disk with this many bytes to spare is measured only at that interval.
+const AMPLE: (u128, Duration) = (8 << 30, Duration::from_secs(1));
 
 /// Measures the free space, and decides which writes this node refuses. A checkup begins with that too.
 pub(super) async fn measure(upkeep: &Upkeep, record: &SharedRecord) {
@@ -66,10 +68,11 @@ pub(super) async fn measure(upkeep: &Upkeep, record: &SharedRecord) {
         if let Some(number) = checkup {
             upkeep.check_up(number, record).await;
         }
+        let is_ample = !is_full && size < u64::MAX && available > needed + AMPLE.0;
         tokio::select! {
             biased;
             _ = asked.changed() => {}
-            () = upkeep.tick() => {}
+            () = group.ticks.next(if is_ample { AMPLE.1 } else { TICK }) => {}
         }
     }
 }

@@ -25,7 +25,8 @@ pub(super) struct Attention {
 }
 
 impl Attention {
-    pub(super) fn look(&mut self, host: &Arc<Host>, factory: &Factory) {
+    /// Returns whether any replica is being supervised.
+    pub(super) fn look(&mut self, host: &Arc<Host>, factory: &Factory) -> bool {
         while let Some(ended) = self.supervising.try_join_next() {
             match ended {
                 Ok(key) => self.supervised.retain(|it| *it != key),
@@ -50,6 +51,7 @@ impl Attention {
         if self.settings.is_empty() && !unsettled.is_empty() {
             self.settings.spawn(keep_settings(Arc::clone(host), unsettled));
         }
+        !self.supervised.is_empty()
     }
 
     pub(super) async fn close(&mut self) {

@@ -10,7 +10,6 @@ use synod_membership::preference::Rank;
 use synod_membership::redundancy::Condition;
 use synod_transport::ids::NodeId;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{MissedTickBehavior, interval};
 
 use super::host::Host;
 use crate::base::error::groups::GroupError;
@@ -47,8 +46,8 @@ pub(super) enum Outlook {
 
 /// Creates groups and rebalances replicas. One task makes all decisions, so that each sees the loads that the previous one has left.
 pub(super) async fn run(host: Arc<Host>, mut creations: mpsc::Receiver<Creation>) {
-    let (mut ticks, mut batch, mut settled) = (interval(host.election_timeout / 4), Vec::new(), None);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut ticks, mut batch, mut settled) =
+        (host.default.ticks.every(host.election_timeout / 4), Vec::new(), None);
     loop {
         tokio::select! {
             biased;

@@ -9,7 +9,6 @@ use futures_util::FutureExt as _;
 use synod_transport::ids::{NodeId, Position};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval};
 use tracing::Instrument as _;
 
 use super::host::Host;
@@ -77,8 +76,7 @@ impl ReplicaManager {
 
     /// Follows the catalog until the shared log or a driver's task fails, and returns why. The node must be [registered](super::registration::register).
     pub(super) async fn run(&mut self, examinations: &mut mpsc::Receiver<Examination>) -> String {
-        let mut ticks = interval(self.host.election_timeout);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = self.host.default.ticks.every(self.host.election_timeout);
         loop {
             self.follow_catalog().await;
             tokio::select! {

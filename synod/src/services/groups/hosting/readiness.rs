@@ -34,7 +34,7 @@ pub(super) async fn keep(host: &Host, record: &SharedRecord) -> Result<Infallibl
     await_share(host, record).await?;
     loop {
         host.default.unready.send_replace(own_stall(host).await);
-        sleep(host.election_timeout).await;
+        host.default.ticks.next(host.election_timeout).await;
     }
 }
 

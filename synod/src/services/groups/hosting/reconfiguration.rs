@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use synod_membership::configuration::Configuration;
 use synod_transport::ids::NodeId;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::host::Host;
 use super::replica::Replica;
@@ -30,8 +30,7 @@ const RETRY_TIMEOUTS: u32 = 8;
 pub(super) type Moving = Arc<Mutex<BTreeSet<Key>>>;
 
 pub(super) async fn run(host: Arc<Host>, moving: Moving) {
-    let mut ticks = interval(host.election_timeout / TICKS);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = host.default.ticks.every(host.election_timeout / TICKS);
     // `waiting` says when each replica may be tried again whose attempt is running or has failed.
     let (mut running, mut waiting) = (FuturesUnordered::new(), BTreeMap::<Key, Instant>::new());
     let (mut due, mut tick, limit) = (BTreeSet::new(), 0, host.election_timeout * RETRY_TIMEOUTS);

@@ -66,7 +66,7 @@ pub(super) enum Unregistered {
 pub(super) async fn keep(host: &Host, stored: &mut StoredLabel) -> String {
     let mut turn = 0;
     loop {
-        sleep(host.election_timeout).await;
+        host.default.ticks.next(host.election_timeout).await;
         turn = (turn + 1) % GENERATION_TIMEOUTS;
         if turn == 0 && host.has_worked.swap(false, Relaxed) {
             let next = Label { generation: stored.label.generation.saturating_add(1), ..stored.label };

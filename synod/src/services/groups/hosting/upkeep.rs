@@ -24,8 +24,10 @@ use crate::replica::upkeep::shrinking::{LogFiles, Shrinker};
 use crate::services::groups::catalog::Key;
 use crate::storage::GroupStores;
 
-/// The feeds of changes that nobody watches are trimmed once in this many ticks.
+/// Once in this many ticks, idle replicas are checked for trouble, and the feeds of changes that nobody watches are trimmed.
 const SLOW_TICKS: u32 = 10;
+/// If no replica has worked for two of those rounds, the feeds are empty unless they were watched, and are trimmed only once in this many ticks.
+const IDLE_TICKS: u32 = 10 * SLOW_TICKS;
 /// While the disk is full, `max_log_bytes` is divided by this number.
 const FULL_DIVISOR: u64 = 16;
 
@@ -35,6 +37,8 @@ pub(super) struct Upkeep {
     /// Whether the logs may have changed since they were measured.
     is_stale: bool,
     turn: u32,
+    /// For how many ticks no replica has worked.
+    idle: u32,
     /// The version of the catalog and the number of replicas at the last tick.
     seen: (u64, usize),
     /// Runs [`follow_growth`].
@@ -45,11 +49,11 @@ pub(super) struct Upkeep {
 impl Upkeep {
     pub(super) fn new(host: Arc<Host>) -> Self {
         let (compaction, growth, attention) = Default::default();
-        Self { host, compaction, is_stale: true, turn: 0, seen: (u64::MAX, 0), growth, attention }
+        Self { host, compaction, is_stale: true, turn: 0, idle: 0, seen: (u64::MAX, 0), growth, attention }
     }
 
     pub(super) fn tick(&mut self, factory: &Factory, failed: usize) {
-        self.turn = (self.turn + 1) % SLOW_TICKS;
+        self.turn = (self.turn + 1) % IDLE_TICKS;
         // The shared log also finds damage on its own thread. It rewrites the segment from its next write on.
         let is_damaged = factory.stores.scrubber().is_some_and(|log| !log.damage().is_empty());
         if is_damaged {
@@ -62,13 +66,15 @@ impl Upkeep {
         // Skip most scans while nothing changes: scanning thousands of idle replicas would cost more than running them.
         let seen = (self.host.catalog.version(), self.host.replicas().len());
         self.host.may_have_garbage.fetch_or(has_worked || self.seen != seen, Relaxed);
-        if std::mem::replace(&mut self.seen, seen) != seen
+        let has_news = std::mem::replace(&mut self.seen, seen) != seen
             || has_worked
-            || self.turn == 0
-            || self.host.default.other_stall.borrow().is_some()
-        {
-            self.look_at_replicas(&node);
-            self.attention.look(&self.host, factory);
+            || self.host.default.other_stall.borrow().is_some();
+        self.idle = if has_news { 0 } else { self.idle.saturating_add(1) };
+        if has_news || self.turn % SLOW_TICKS == 0 {
+            let has_trouble = self.attention.look(&self.host, factory);
+            if has_trouble || self.idle < 2 * SLOW_TICKS || self.turn == 0 {
+                self.look_at_replicas(&node);
+            }
         }
         gauge!(GROUP_REPLICAS, "node" => node.clone(), "state" => "failed").set(failed as f64);
         gauge!(GROUPS, "node" => node.clone()).set(self.host.catalog.read(|it| it.groups.len()) as f64);
@@ -113,7 +119,7 @@ impl Upkeep {
                 misplaced.push(replica.key);
             }
             refused_timers += replica.feed.take_refused_timers();
-            if self.turn == 0 {
+            if self.turn % SLOW_TICKS == 0 {
                 replica.feed.trim(if replica.has_worked.swap(false, Relaxed) { WATCH_BYTES } else { 0 });
             }
         }
