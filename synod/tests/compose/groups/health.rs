@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use synod::groups::GroupSpec;
 use synod::testing::Cluster;
 use synod::{MemoryStorage, Protocol, Start};
 
@@ -129,12 +130,8 @@ async fn a_host_that_has_booted_once_without_its_volume_gets_its_vote_back() {
         };
         let nodes = [start(&hosts, 0).await, start(&hosts, 1).await, start(&hosts, 2).await];
         // A group with its only replica on the volume keeps that node a member.
-        for at in 0..3 {
-            nodes[0]
-                .groups()
-                .create(&name(at), synod::groups::GroupSpec::new("list").replicas(1))
-                .await
-                .unwrap();
+        for at in 0..6 {
+            nodes[0].groups().create(&name(at), GroupSpec::new("list").replicas(1)).await.unwrap();
         }
         let members = async || {
             Vec::from_iter(
@@ -145,11 +142,31 @@ async fn a_host_that_has_booted_once_without_its_volume_gets_its_vote_back() {
         let volume = std::mem::take(&mut hosts.memories[2]);
         let _interim = start(&hosts, 2).await;
         eventually(async || members().await == [(1, true), (2, true), (3, false), (4, true)]).await;
+        nodes[0].groups().create(&name(6), GroupSpec::new("list").replicas(1)).await.unwrap();
+        pass(10 * SECOND).await;
         hosts.crash(2);
         hosts.memories[2] = volume;
         let back = start(&hosts, 2).await;
         eventually(async || members().await == [(1, true), (2, true), (3, true)]).await;
         eventually(async || back.check_ready().await.is_ok()).await;
         assert!(back.groups().nodes().await.unwrap().iter().all(|it| !it.is_draining));
+        for at in 0..7 {
+            assert_eq!(back.groups().open::<List>(&name(at)).await.unwrap().call(&0).await, Ok(1));
+        }
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_new_group_avoids_a_node_whose_disk_hangs() {
+    let cluster = three(Protocol::Raft).await;
+    let groups = cluster.node(0).groups();
+    create(&groups, 1).await;
+    cluster.storage(2).set_sync_time(HANG);
+    cluster.node(0).call(&0).await.unwrap();
+    pass(5 * SECOND).await;
+    for at in 1..4 {
+        let group = groups.create(&name(at), GroupSpec::new("list").replicas(1)).await.unwrap();
+        assert_ne!(group.replicas[0].node, Some(3));
     }
 }

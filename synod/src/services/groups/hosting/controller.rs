@@ -13,8 +13,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::host::Host;
 use crate::base::error::groups::GroupError;
+use crate::base::message::health::DEFAULT_GROUP;
 use crate::base::quorum::is_majority;
 use crate::net::rpc::Response;
+use crate::replica::reports::Depth;
 use crate::services::groups::catalog::{self, Assignment, Catalog, CatalogEntry, Change, Definition, Key};
 use crate::services::groups::info::ReplicaState;
 use crate::services::redundancy::survey::Trouble;
@@ -52,7 +54,7 @@ pub(super) async fn run(host: Arc<Host>, mut creations: mpsc::Receiver<Creation>
         tokio::select! {
             biased;
             _ = ticks.tick() => {
-                let inputs = host.default.require_leader().is_ok().then(|| (host.catalog.version(), host.default.members(), states(&host), outlooks(&host)));
+                let inputs = host.default.require_leader().is_ok().then(|| (host.catalog.version(), host.default.members(), host.catalog.read(|it| nodes(&host, it)), outlooks(&host)));
                 // Planning takes time for each group, so an idle cluster must not repeat it.
                 if inputs.is_some() && inputs != settled && !rebalance(&host).await {
                     settled = inputs;
@@ -84,8 +86,8 @@ fn outlooks(host: &Host) -> BTreeMap<u64, Outlook> {
 async fn create(host: &Host, batch: Vec<Creation>) {
     let _placing = host.surveyor.placing.lock().await;
     let catalog = host.catalog.read(Catalog::clone);
-    let (mut placement, mut changes, mut waiting) =
-        (Placement::new(nodes(host, &catalog)), Vec::new(), Vec::new());
+    let nodes = with_health(host, &catalog).await;
+    let (mut placement, mut changes, mut waiting) = (Placement::new(nodes), Vec::new(), Vec::new());
     for Creation { definition, founders, done } in batch {
         let (least, founders) = founders.into_inner();
         let placed = match placement.place(founders) {
@@ -117,6 +119,20 @@ async fn create(host: &Host, batch: Vec<Creation>) {
     }
 }
 
+/// Like [`nodes`], but a minority that can't store entries counts as full. A move needs no such check, because its new replica must catch up first.
+async fn with_health(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
+    let (mut nodes, ids) = (nodes(host, catalog), || catalog.hosts.values().map(|it| it.offer.node));
+    let asked = ids().filter(|id| *id == host.identity.id.get() || host.is_connected(*id));
+    let reports = host.default.changes.reports(asked.map(NodeId::new).collect(), Depth::Recent).await;
+    let can_store = |id| reports.of(NodeId::new(id), DEFAULT_GROUP).is_none_or(|it| it.store.is_none());
+    let up = nodes.iter_mut().zip(ids()).filter(|(node, _)| node.state == State::Up);
+    let (able, unable): (Vec<_>, Vec<_>) = up.partition(|(_, id)| can_store(*id));
+    if is_majority(able.len(), catalog.hosts.len()) {
+        unable.into_iter().for_each(|(node, _)| node.state = State::Full);
+    }
+    nodes
+}
+
 /// Plans moves of replicas and leaders, and commits them to the catalog. Returns whether there was anything to do.
 async fn rebalance(host: &Host) -> bool {
     let _placing = host.surveyor.placing.lock().await;
@@ -140,12 +156,6 @@ async fn rebalance(host: &Host) -> bool {
         }
     }
     !changes.is_empty()
-}
-
-fn states(host: &Host) -> Vec<(State, Rank)> {
-    let members = host.default.members();
-    let each = |(id, it): (&u64, &catalog::Host)| (state(host, &members, *id, it), rank(host, it));
-    host.catalog.read(|catalog| catalog.hosts.iter().map(each).collect())
 }
 
 fn rank(host: &Host, known: &catalog::Host) -> Rank {
@@ -178,10 +188,24 @@ pub(super) fn nodes(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
         (node.zone, node.capacity) = (known.offer.zone.clone(), size(known.offer.capacity));
         (node.replicas, node.leaders) = (size(known.staying), size(known.leaders));
         (node.state, node.rank) = (state(host, &members, *id, known), rank(host, known));
-        node.is_optional = host.is_optional(&members, NodeId::new(known.offer.node));
+        let member = NodeId::new(known.offer.node);
+        node.is_optional =
+            host.is_optional(&members, member) || awaits_volume(host, catalog, &members, member);
         node
     };
     catalog.hosts.iter().map(node).collect()
+}
+
+/// Whether a group has lost its majority with this node's former data. The operator will mount that volume again if it exists, which hides
+/// whatever the node has stored meanwhile.
+fn awaits_volume(host: &Host, catalog: &Catalog, members: &Configuration, node: NodeId) -> bool {
+    let is_needed = |old: NodeId| {
+        catalog.groups.values().any(|group| {
+            let others = group.replicas.iter().filter(|it| catalog.node_of(it) != Some(old.get())).count();
+            others < group.replicas.len() && !is_majority(others, group.replicas.len())
+        })
+    };
+    host.default.changes.predecessors(members, node).into_iter().any(is_needed)
 }
 
 /// The node of a replica, as placement sees it. A damaged replica gets an unknown id, so it counts as lost, and its own node may replace it.
