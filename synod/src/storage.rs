@@ -27,7 +27,7 @@ use std::error::Error;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread::JoinHandle;
 
 use synod_transport::store::{LogStore, SnapshotStore, StateStore, StoreError};
@@ -249,7 +249,7 @@ impl Stores {
     fn context(&self) -> StoreContext {
         let directory =
             if let Opened::Directory(directory) = &self.opened { Some(directory.clone()) } else { None };
-        StoreContext { directory, threads: Threads::default() }
+        StoreContext::new(directory)
     }
 }
 
@@ -258,16 +258,23 @@ impl Stores {
 pub struct StoreContext {
     directory: Option<PathBuf>,
     threads: Threads,
+    /// The arguments of [`path`](Self::path).
+    names: Mutex<Vec<PathBuf>>,
 }
 
 impl StoreContext {
+    fn new(directory: Option<PathBuf>) -> Self {
+        Self { directory, threads: Threads::default(), names: Mutex::default() }
+    }
+
     /// A path in the data directory, which exists and is locked. `identity`, `log` and `snapshot` belong to the default stores, and `replica-state` to the
-    /// application. The store of another group gets a directory of its own instead, which is removed with its replica.
+    /// application. The store of another group gets a directory of its own instead. The paths that it asks for are removed with its replica.
     ///
     /// # Errors
     /// If the node has a [`MemoryStorage`].
     pub fn path(&self, name: impl AsRef<Path>) -> io::Result<PathBuf> {
         let no_directory = || io::Error::other("a node with a `MemoryStorage` has no data directory");
+        self.names.lock().unwrap_or_else(PoisonError::into_inner).push(name.as_ref().to_owned());
         Ok(self.directory.as_ref().ok_or_else(no_directory)?.join(name))
     }
 

@@ -3,14 +3,17 @@
 //! Each store has a directory in `groups-stores`, such as `131073.log`. A replica that has data in a built-in store keeps that one. The shared
 //! log marks each replica that has a custom log, because a replica whose log is lost must not begin again under the same id.
 
-use std::io;
+use std::ffi::OsStr;
+use std::fs;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use synod_transport::ids::Position;
 use synod_transport::store::{HardState, LogStore, SnapshotStore, StoreError};
+use synod_wal::private;
 
-use super::databases::{erase, orphan};
+use super::databases::{erase, erase_only, orphan};
 use super::{Log, OpenError, Snapshots, StoreContext, Threads, quarantine};
 use crate::base::error::StartError;
 use crate::base::os;
@@ -19,6 +22,10 @@ pub(crate) const ROOT: &str = "groups-stores";
 const PARTS: [&str; 2] = [LOG, SNAPSHOTS];
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
+/// The file with the names that a store has asked for, each followed by a zero byte.
+const LIST: &str = ".synod-files";
+/// The name for a store that has asked for the directory itself.
+const ALL: &str = ".";
 /// The hard state of a marked replica in the shared log. No protocol accepts it, so earlier releases don't run that replica.
 const MARK: &[u8] = b"in groups-stores";
 
@@ -83,7 +90,18 @@ pub(super) fn keys(data: &Path) -> io::Result<Vec<u64>> {
 }
 
 pub(super) fn remove(data: &Path, key: u64) -> io::Result<()> {
-    PARTS.iter().try_for_each(|part| erase(&path(data, key, part)))
+    for directory in PARTS.iter().map(|part| path(data, key, part)).filter(|it| it.exists()) {
+        let list = match fs::read(directory.join(LIST)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+            read => String::from_utf8_lossy(&read?).into_owned(),
+        };
+        let names = list.split_inclusive('\0').filter_map(|it| it.strip_suffix('\0'));
+        match Vec::from_iter([LIST].into_iter().chain(names)) {
+            names if names.contains(&ALL) => erase(&directory)?,
+            names => erase_only(&directory, &names)?,
+        }
+    }
+    Ok(())
 }
 
 /// Renames the stores of a damaged replica, so that they outlast it.
@@ -101,10 +119,28 @@ fn open<S: ?Sized>(opener: &Opener<S>, directory: &Path) -> Result<(Box<S>, Thre
     let opener = opener.as_ref().ok_or_else(|| StartError::Open(missing().into()))?;
     let created = directory.parent().into_iter().chain([directory]).try_for_each(quarantine::create);
     created.map_err(StartError::files("create the directory of a store"))?;
-    let mut context = StoreContext { directory: Some(directory.to_owned()), threads: Threads::default() };
+    let mut context = StoreContext::new(Some(directory.to_owned()));
     let failed =
         |error: OpenError| error.downcast().map_or_else(StartError::Open, |it| StartError::Store(*it));
-    Ok((opener(&mut context).map_err(failed)?, context.threads))
+    let store = opener(&mut context).map_err(failed)?;
+    let names = context.names.get_mut().unwrap_or_else(PoisonError::into_inner);
+    if let Err(error) = write_list(directory, names) {
+        tracing::warn!(%error, "cannot list the files in {}, so they may outlast their replica", directory.display());
+    }
+    Ok((store, context.threads))
+}
+
+/// The list needs no sync: without it the files are kept, and each start writes it again.
+fn write_list(directory: &Path, paths: &[PathBuf]) -> io::Result<()> {
+    let names =
+        paths.iter().filter_map(|path| path.iter().find(|it| *it != ".").map_or(Some(ALL), OsStr::to_str));
+    let list = String::from_iter(names.flat_map(|name| [name, "\0"]));
+    private::open_options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .open(directory.join(LIST))?
+        .write_all(list.as_bytes())
 }
 
 fn path(data: &Path, key: u64, part: &str) -> PathBuf {

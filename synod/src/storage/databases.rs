@@ -289,8 +289,11 @@ pub(super) fn orphan(directory: &Path) -> io::Result<()> {
 }
 
 /// Removes these files, and then the directory unless it has others. The first file goes last, because it tells the kind.
-fn erase_only(directory: &Path, files: &[&str]) -> io::Result<()> {
-    for file in files.iter().rev().map(|it| directory.join(it)).filter(|it| it.exists()) {
+/// Only the directory's own entries match, so no name reaches outside of it.
+pub(super) fn erase_only(directory: &Path, files: &[&str]) -> io::Result<()> {
+    let found = quarantine::names(directory)?;
+    let listed = files.iter().rev().filter(|file| found.iter().any(|it| it == *file));
+    for file in listed.map(|it| directory.join(it)).filter(|it| it.exists()) {
         if file.is_dir() { erase(&file)? } else { fs::remove_file(file)? }
     }
     if directory.read_dir()?.next().is_some() { orphan(directory) } else { erase(directory) }
@@ -309,5 +312,23 @@ pub(super) fn erase(directory: &Path) -> io::Result<()> {
 fn erase_or_warn(directory: &Path) {
     if let Err(error) = erase(directory) {
         tracing::warn!("{error}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_name_reaches_outside_of_its_directory() {
+        let root = tempfile::tempdir().unwrap();
+        let [directory, outside] = ["group", "outside"].map(|it| root.path().join(it));
+        fs::create_dir(&directory).unwrap();
+        for file in [&outside, &directory.join("own"), &directory.join("dump")] {
+            fs::write(file, "").unwrap();
+        }
+        erase_only(&directory, &["own", "", ".", "..", "../outside", outside.to_str().unwrap()]).unwrap();
+        assert!(outside.exists());
+        assert_eq!(quarantine::names(&directory.with_extension("orphan-1")).unwrap(), ["dump"]);
     }
 }

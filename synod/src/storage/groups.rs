@@ -68,7 +68,7 @@ impl Monitor {
             Location::Memory(memory) => return Ok(on(Backend::Memory(memory.groups(self.owner.clone())))),
         };
         let snapshots = SharedSnapshots::open(directory.join(SNAPSHOTS), max_snapshot_bytes)?;
-        let mut context = StoreContext { directory: None, threads: Threads::default() };
+        let mut context = StoreContext::new(None);
         let opened = SharedLog::open(directory.join(LOG), &volume.log_options(), |work| context.spawn(work));
         threads.0.append(&mut context.threads.0);
         let (log, recovery) = opened?;

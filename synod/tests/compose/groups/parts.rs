@@ -146,3 +146,18 @@ async fn a_recovery_keeps_the_custom_log_of_a_replica_that_has_lost_its_snapshot
         [file.parent().unwrap().with_extension("orphan-1").join("log.redb")]
     );
 }
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn an_operators_copy_outlasts_a_custom_store() {
+    let hosts = hosts();
+    let node = on_redb(plain(&hosts, 0)).start(Start::Bootstrap).await.unwrap();
+    all_grow_to(&open(&node, 1).await, 1).await;
+    let [file] = redb_files(&hosts.path(0)).try_into().unwrap();
+    std::fs::copy(&file, file.with_extension("redb.bak")).unwrap();
+    node.groups().delete(&name(0)).await.unwrap();
+    eventually(async || redb_files(&hosts.path(0)).is_empty()).await;
+    node.stop().await;
+    assert!(file.parent().unwrap().with_extension("orphan-1").join("log.redb.bak").exists());
+    assert_eq!(hosts.path(0).join("groups-stores").read_dir().unwrap().count(), 1);
+}
