@@ -409,7 +409,8 @@ async fn expose(
     if node.options.autopilot.is_some() {
         lifecycle.spawn(follow_advice(Arc::clone(group)));
     }
-    let (router, kept, record) = (Arc::new(node.router(seeds)), Arc::clone(group), node.record.clone());
+    let (router, kept, record) =
+        (Arc::new(node.router(seeds).without_pings()), Arc::clone(group), node.record.clone());
     group.versions.start(program, (Arc::clone(&router), group.election_timeout / 2), &record).await;
     lifecycle.spawn(async move { kept.versions.keep(&kept.changes, record).await });
     lifecycle.spawn(probe::keep(Arc::clone(group), router));

@@ -63,6 +63,11 @@ impl Router {
         }
     }
 
+    /// For periodic requests that can afford to fail once. Their pings would be much of an idle node's work.
+    pub(crate) fn without_pings(self) -> Self {
+        Self { when_idle: WhenIdle::Rest, ..self }
+    }
+
     /// Known once a node has answered.
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
         lock(&self.known).cluster
