@@ -89,6 +89,7 @@ const COUNTERS: &[(&str, &str)] = &[
         "Complete passes of the scrub, over the default group's files or over those of all other groups.",
     ),
     (TLS_STALE_DIALS, "Connections dialled with earlier credentials, because the TLS files were refused."),
+    ("synod_peer_failures_total", "Checks that have found no connection to the peer."),
     ("synod_refusals_total", "Refused connections and requests."),
     (LOG_LINES_DROPPED, "Log lines that could not be written in time."),
     ("synod_locks_total", "Leases of this process that were at risk or lost."),
@@ -99,6 +100,7 @@ const HISTOGRAMS: &[(&str, &str)] = &[
     (COMMIT_DURATION, "On the leader: time from appending a batch of commands until it is committed."),
     (FSYNC_DURATION, "Time from submitting a write to the log store until it is durable."),
     (SNAPSHOT_DURATION, "Time to write or receive a snapshot."),
+    ("synod_peer_round_trip_seconds", "Time of a probe of the peer."),
     ("synod_lock_expiry_lag_seconds", "On the leader: how late leases end."),
     ("synod_lock_seconds_left_at_renewal", "The remaining TTL of a lease when it is renewed."),
 ];

@@ -22,6 +22,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 const SKEW: &str = "synod_peer_clock_skew_seconds";
 const UP: &str = "synod_peer_up";
+const FAILURES: &str = "synod_peer_failures_total";
+const ROUND_TRIP: &str = "synod_peer_round_trip_seconds";
 
 /// Exchanges names with all members. A node that has just joined lacks their names, and their addresses may not lead to them. So it also
 /// asks its seeds, and the members that those have named.
@@ -49,6 +51,7 @@ pub(crate) async fn round(group: &DefaultReplica, router: &Router) {
             let skew = (peer.time as f64 - group.changes.clock.own_micros() as f64) / 1e6
                 + sent.elapsed().as_secs_f64() / 2.0;
             report(SKEW, group.identity.id, id, skew);
+            metrics::histogram!(ROUND_TRIP, &labels(group.identity.id, id)).record(sent.elapsed());
             group.space.note(peer.store, peer.is_full);
         }
         // A new node must answer the leader before it receives the configuration, so register the names of peers that it doesn't know as members yet.
@@ -123,6 +126,7 @@ pub(super) async fn watch_peers(group: Arc<DefaultReplica>) {
             let (is_up, later) =
                 (peers.reached(id).is_some(), now + group.election_timeout * UNREACHABLE_TIMEOUTS);
             report(UP, group.identity.id, id, f64::from(is_up));
+            metrics::counter!(FAILURES, &labels(group.identity.id, id)).increment(u64::from(!is_up));
             let due = due.peers.entry(id).or_insert(later);
             if is_up {
                 *due = later.max(*due);
@@ -158,5 +162,9 @@ impl Drop for Watched {
 }
 
 fn report(name: &'static str, own: NodeId, peer: NodeId, value: f64) {
-    gauge!(name, "node" => own.get().to_string(), "peer" => peer.get().to_string()).set(value);
+    gauge!(name, &labels(own, peer)).set(value);
+}
+
+fn labels(own: NodeId, peer: NodeId) -> [(&'static str, String); 2] {
+    [("node", own.get().to_string()), ("peer", peer.get().to_string())]
 }

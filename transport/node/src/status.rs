@@ -77,6 +77,10 @@ pub struct Counters {
     pub frames_in: u64,
     /// Frames accepted by the network.
     pub frames_out: u64,
+    /// The bytes of the frames received.
+    pub bytes_in: u64,
+    /// The bytes of the frames offered to the network.
+    pub bytes_out: u64,
     /// Frames dropped because the queue to the peer was full.
     pub frames_dropped_full: u64,
     /// Frames that the network rejected for another reason, such as an unknown peer or too many bytes.

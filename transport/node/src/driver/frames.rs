@@ -52,6 +52,7 @@ where
                 continue;
             }
             self.counters.frames_in += 1;
+            self.counters.bytes_in += received.bytes.len() as u64;
             match self.host.receive(now, received.from, core::mem::take(&mut received.bytes)) {
                 Ok(()) => {}
                 Err(error) if error.is_transient() => {
@@ -109,6 +110,7 @@ fn send<N: Transport>(
     class: Class,
     frame: Frame,
 ) -> bool {
+    counters.bytes_out += frame.len() as u64;
     match network.try_send(to, class, frame) {
         Ok(()) => counters.frames_out += 1,
         Err(SendError::Full(_)) => counters.frames_dropped_full += 1,
