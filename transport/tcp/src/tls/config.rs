@@ -38,6 +38,8 @@ pub(super) struct Profile {
     pub(super) default_role: Option<Role>,
     pub(super) alpn: Vec<Vec<u8>>,
     pub(super) versions: &'static [&'static SupportedProtocolVersion],
+    /// The names of the permitted cipher suites of TLS 1.2, or `None` for all.
+    pub(super) suites: Option<Vec<String>>,
 }
 
 /// Which side of a handshake we take. Only with `Both` does the other side trust the same CAs as we do.
@@ -49,6 +51,17 @@ pub(super) enum Side {
 }
 
 impl Profile {
+    fn provider(&self) -> CryptoProvider {
+        #[allow(deprecated, reason = "only because ring has no post-quantum key exchange")]
+        let mut provider = rustls::crypto::ring::default_provider();
+        if let Some(names) = &self.suites {
+            provider.cipher_suites.retain(|it| {
+                it.tls13().is_some() || names.iter().any(|name| it.suite().as_str() == Some(name))
+            });
+        }
+        provider
+    }
+
     /// The name under which we dial.
     pub(super) fn server_name(&self) -> Result<ServerName<'static>, InvalidDnsNameError> {
         ServerName::try_from(match &self.side {
@@ -60,7 +73,7 @@ impl Profile {
 
 impl Default for Profile {
     fn default() -> Self {
-        Self { side: Side::Both, default_role: None, alpn: Vec::new(), versions: ONLY_TLS13 }
+        Self { side: Side::Both, default_role: None, alpn: Vec::new(), versions: ONLY_TLS13, suites: None }
     }
 }
 
@@ -188,8 +201,7 @@ impl Config {
                 if reason == NO_ROLE { Cause::Role } else { Cause::Invalid }
                     .with(invalid(origin, reason.into()))
             })?;
-        #[allow(deprecated, reason = "only because ring has no post-quantum key exchange")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(profile.provider());
         let identities = previous.iter().flat_map(|it| &it.identity).chain(&identity);
         let known = identities.flat_map(|it| it.issuers.clone()).collect();
         let peer_by_default = is_mutual && profile.default_role == Some(Role::Peer);

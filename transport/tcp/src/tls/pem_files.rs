@@ -69,6 +69,13 @@ impl PemFiles {
         self
     }
 
+    /// Limits TLS 1.2 to those of its cipher suites that have one of these IANA names. TLS 1.3 keeps all of its own.
+    #[cfg(feature = "tls12")]
+    pub fn tls12_cipher_suites(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.profile.suites = Some(names.into_iter().map(Into::into).collect());
+        self
+    }
+
     fn new(side: Side, own: Option<[&Path; 2]>, ca: Option<&Path>) -> Self {
         let (own, ca) = (own.map(|paths| paths.map(Path::to_owned)), ca.map(Path::to_owned));
         Self { own, ca, profile: Profile { side, ..Profile::default() } }
