@@ -61,7 +61,7 @@ fn node_options(options: &NodeOptions) -> Fields {
         ($($field:ident)*) => { Fields::from([$((stringify!($field).to_owned(), format!("{:?}", options.$field))),*]) };
     }
     let all = values!(
-        address advertise protocol consensus driver plaintext tls limits max_snapshot_bytes votes join_only max_lock_ttl autopilot compare_every format trace disk groups
+        address advertise protocol consensus driver plaintext tls limits max_snapshot_bytes votes join_only cluster_name max_lock_ttl autopilot compare_every format trace disk groups
         leader_priority leader_nodes leader_zones
     );
     let source = include_str!("../src/base/options.rs").split_once("pub struct NodeOptions {").unwrap().1;

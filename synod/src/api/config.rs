@@ -91,6 +91,7 @@ impl Config {
             options.consensus.heartbeat_interval = self.heartbeat_interval;
             options.votes = self.votes;
             (options.join_only, options.max_lock_ttl) = (self.join_only, self.max_lock_ttl);
+            options.cluster_name.clone_from(&self.cluster_name);
             options.limits = self.limits;
             self.leader.apply(options);
             (options.disk, options.groups) = (self.disk, self.groups.clone());

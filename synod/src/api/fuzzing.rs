@@ -89,6 +89,7 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
             is_full: true,
             is_stalled: true,
             reads_like_d5204a4: true,
+            cluster_name: Some("shop".to_owned()),
             contender: None,
             serving_since: Some(5),
             health: Some(Default::default()),

@@ -13,7 +13,7 @@
 //! ```
 
 mod log_queue;
-mod logging;
+pub(super) mod logging;
 mod signals;
 
 pub use logging::{Logging, init_logging};

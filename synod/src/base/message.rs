@@ -230,9 +230,21 @@ pub(crate) struct Description {
     /// See [`Claim`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) serving_since: Option<u64>,
+    /// Empty if the cluster has no name. Earlier releases don't send this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster_name: Option<String>,
 }
 
 impl Description {
+    /// Why a new node with this `cluster_name` must stay apart from the described one. Founders must agree even if one has no name.
+    pub(crate) fn name_conflict(&self, own: Option<&str>) -> Option<String> {
+        let own = own.or(matches!(self.stage, Stage::Empty { .. }).then_some(""))?;
+        let other = self.cluster_name.as_deref().filter(|it| *it != own)?;
+        Some(format!(
+            "has the cluster name {other:?}, and this node has {own:?}; correct the name, or the addresses of the peers"
+        ))
+    }
+
     /// Earlier releases send only `is_full` and `is_stalled`, which count for all of their replicas.
     pub(crate) fn health(&self) -> NodeHealth {
         let causes = self

@@ -49,6 +49,9 @@ pub struct NodeOptions {
     /// Whether a node without data only ever joins a cluster, and never takes part in creating one. Set it once the cluster exists, so that lost
     /// or unmounted disks can't lead to a second, empty cluster. Default false.
     pub join_only: bool,
+    /// A name of up to 255 bytes that keeps deployments apart. A node without data then creates or joins only a cluster of this name, whatever
+    /// addresses it was given. The empty name stands for a cluster that has none. Default none: the node joins any cluster, and inherits its name.
+    pub cluster_name: Option<String>,
     /// The longest TTL plus lock delay that the cluster grants. A restored or recovered cluster then grants locks again after this time. Use the
     /// same on all nodes. Default none: then it waits for [`Admin::resume_locks`](crate::Admin::resume_locks).
     pub max_lock_ttl: Option<Duration>,
@@ -114,6 +117,7 @@ impl NodeOptions {
             max_snapshot_bytes: 16 << 30,
             votes: true,
             join_only: false,
+            cluster_name: None,
             max_lock_ttl: None,
             autopilot: None,
             compare_every: Duration::from_secs(3600),

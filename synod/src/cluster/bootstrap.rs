@@ -202,6 +202,13 @@ impl<'a> Search<'a> {
             join_all(members.map(ask_outsider)),
         );
         (self.answers, self.outsiders) = (answers, outsiders.into_iter().flatten().collect());
+        let outsiders = self.outsiders.iter_mut().map(|(member, answer)| (&*member, answer));
+        for (peer, answer) in self.peers.iter().zip(&mut self.answers).chain(outsiders) {
+            let own = self.bound.options.cluster_name.as_deref();
+            if let Some(why) = answer.as_ref().ok().and_then(|it| it.name_conflict(own)) {
+                *answer = Err(Unsent { kind: Probe::OTHER_CLUSTER, why: format!("{peer} {why}") });
+            }
+        }
     }
 
     /// Whether this node has listened for beacons long enough, and every member outside the list that a beacon has named is empty.
@@ -336,7 +343,11 @@ impl<'a> Search<'a> {
         let led = members()
             .filter_map(|(initial_cluster, has_led)| has_led.then_some(initial_cluster))
             .max_by_key(Option::is_some);
-        let seeds = self.peers.iter().chain(self.outsiders.iter().map(|(member, _)| member));
+        let is_foreign =
+            |answer: &Result<_, Unsent>| answer.as_ref().is_err_and(|it| it.kind == Probe::OTHER_CLUSTER);
+        let listed =
+            self.peers.iter().zip(&self.answers).filter(|(_, it)| !is_foreign(it)).map(|(peer, _)| peer);
+        let seeds = listed.chain(self.outsiders.iter().map(|(member, _)| member));
         members()
             .filter_map(|(initial_cluster, _)| initial_cluster)
             .find(has_seat)

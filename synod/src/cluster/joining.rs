@@ -12,6 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use synod_membership::configuration::{Configuration, Seat};
 use synod_tcp::Network;
 use synod_transport::ids::{ClusterId, NodeId};
@@ -72,10 +73,11 @@ impl Joiner {
             response?
         } else {
             // Nothing is stored before a cluster has answered, so that a wrong address has no consequences.
-            self.find(bound).await?;
+            let name = self.find(bound).await?;
             let joining = self.joining.clone();
             let prepare = move || {
                 directory.prepare_join()?;
+                directory.record.name_cluster(name)?;
                 directory.record.set_joining(Some(&joining))?;
                 Ok::<_, StartError>(directory)
             };
@@ -83,7 +85,7 @@ impl Joiner {
             // Until the node has an id, it belongs to no cluster. So it follows its seeds into a recovered or restored one.
             loop {
                 match self.insist(&request, || self.cluster.forget_outdated_cluster()).await? {
-                    response if response.is_temporary() => self.find(bound).await?,
+                    response if response.is_temporary() => drop(self.find(bound).await?),
                     response => break response,
                 }
             }
@@ -110,11 +112,33 @@ impl Joiner {
         }
     }
 
-    /// Waits until a cluster answers, and checks that this node fits it.
-    async fn find(&self, bound: &BoundNode) -> Result<(), StartError> {
-        while self.insist(&Request::Status, || self.cluster.forget_outdated_cluster()).await?.is_temporary() {
+    /// Waits until a cluster answers, and checks that this node fits it. Returns the cluster's name.
+    async fn find(&self, bound: &BoundNode) -> Result<Option<String>, StartError> {
+        let mut retry = Retry::forever();
+        loop {
+            while self
+                .insist(&Request::Status, || self.cluster.forget_outdated_cluster())
+                .await?
+                .is_temporary()
+            {}
+            self.cluster.cluster().map_or(Ok(()), |cluster| bound.check_cluster(cluster))?;
+            let ask = async |node| self.cluster.request_to(&node, Request::DESCRIBE).await;
+            let mut answers = FuturesUnordered::from_iter(self.cluster.all().into_iter().map(ask));
+            while let Some(answer) = answers.next().await {
+                match answer {
+                    Response::Description(it) if it.id.is_some() => {
+                        return match it.name_conflict(bound.options.cluster_name.as_deref()) {
+                            Some(why) => Err(StartError::Refused(format!("its peer {why}"))),
+                            None => Ok(it.cluster_name),
+                        };
+                    }
+                    // Release 9fda05c doesn't know the request, and the join itself will report a lack of permission.
+                    Response::Unsupported(_) | Response::Denied(_) => return Ok(None),
+                    _ => {}
+                }
+            }
+            retry.pause().await;
         }
-        self.cluster.cluster().map_or(Ok(()), |cluster| bound.check_cluster(cluster))
     }
 
     /// Repeats a request until its response is final, or `gives_up` returns true.

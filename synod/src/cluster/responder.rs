@@ -32,6 +32,7 @@ struct State {
     /// The node's list of peers and its address, once it accepts beacons.
     listener: Option<(Vec<String>, SocketAddr)>,
     name: Option<String>,
+    cluster_name: Option<String>,
     /// Whether the node has confirmed to the first peer that it is empty, since its own round began.
     is_outdated: bool,
     contender: Option<Contender>,
@@ -58,6 +59,7 @@ impl BootstrapResponder {
         let mut state = self.answers.lock();
         (state.listener, state.name) = (Some((peers.to_vec(), bound.address)), bound.name.clone());
         if !bound.options.join_only {
+            state.cluster_name = Some(bound.options.cluster_name.clone().unwrap_or_default());
             state.stage = Stage::Empty { peers: peers.to_vec(), address: bound.address };
         }
     }
@@ -112,6 +114,6 @@ impl Rpc for Answers {
         let names = HostNames::from_iter(state.name.clone().map(|name| (self.store, Some(name))));
         let (store, stage, contender) = (self.store, state.stage.clone(), state.contender);
         let own = Description { store, names, time: wall_time(), stage, contender, ..Description::default() };
-        Response::Description(Box::new(own))
+        Response::Description(Box::new(Description { cluster_name: state.cluster_name.clone(), ..own }))
     }
 }

@@ -67,6 +67,7 @@ pub(crate) struct DefaultReplica {
     pub(super) serving_since: watch::Sender<Option<u64>>,
     /// The peers that this node was given for `bootstrap`.
     pub(super) list: Vec<String>,
+    pub(super) cluster_name: Option<String>,
     pub(super) defeat: watch::Sender<Option<claims::Defeat>>,
     /// Why the node was told to stop.
     pub(crate) reason: Arc<OnceLock<String>>,
@@ -254,6 +255,7 @@ impl DefaultReplica {
             health: Some(health),
             serving_since: *self.serving_since.borrow(),
             contender: None,
+            cluster_name: self.cluster_name.clone(),
             program: self.versions.own(),
             candidacy: self.candidacy(),
             reads_like_d5204a4: self.versions.reads_like_d5204a4.load(Relaxed),

@@ -138,6 +138,9 @@ impl BoundNode {
     ) -> Result<Self, StartError> {
         options.consensus.check().map_err(RestoreError::from)?;
         options.limits.check(options.driver.max_frame_bytes).map_err(StartError::Option)?;
+        if options.cluster_name.as_ref().is_some_and(|it| it.len() > 255) {
+            return Err(StartError::Option("the name of the cluster is longer than 255 bytes"));
+        }
         if options.advertise.is_some_and(|address| address.port() == 0) {
             return Err(TcpError::Option { field: "advertise", reason: "must have a port" }.into());
         }
@@ -178,6 +181,7 @@ impl BoundNode {
         self.engine.tag.check(identity.cluster)?;
         let (store, incarnation) = (directory.record.store(), directory.record.identity.incarnation);
         let (path, resolved) = (self.options.trace.clone(), self.name.as_ref().map(|_| self.address));
+        let name = self.options.cluster_name.take();
         let open = move || -> Result<_, StartError> {
             let mut parts = directory.into_parts()?;
             parts.record.set_address(resolved)?;
@@ -188,10 +192,12 @@ impl BoundNode {
                 parts.record.names()?,
                 parts.record.initial_cluster()?,
                 Lineage::load(&parts.record.identity)?,
+                parts.record.name_cluster(name)?,
             );
             Ok((parts, trace.transpose()?, peers))
         };
-        let (parts, trace, (names, initial_cluster, lineage)) = self.environment.blocking(open).await?;
+        let (parts, trace, (names, initial_cluster, lineage, name)) = self.environment.blocking(open).await?;
+        self.options.cluster_name = Some(name);
         parts.monitor.volume.fit(&mut self.options);
         let tcp = self.tcp_options(identity, (store, incarnation), &lineage);
         let network =
@@ -244,6 +250,7 @@ impl BoundNode {
             other_failure: watch::Sender::new(None),
             initial_cluster,
             list: self.list.clone(),
+            cluster_name: options.cluster_name.clone(),
             security: Security::of(options),
             space: Space::default(),
             queries: QueryPlaces::new(self.environment.clone()),

@@ -86,6 +86,10 @@ impl Space {
         self.lock().limit.clone()
     }
 
+    pub(crate) fn is_exhausted(&self) -> bool {
+        matches!(self.lock().limit, Some(Limit::Full { .. }))
+    }
+
     pub(super) fn set_limit(&self, limit: Option<Limit>) {
         self.is_limited.store(limit.is_some(), Ordering::Relaxed);
         self.lock().limit = limit;

@@ -25,6 +25,7 @@ const ADDRESS: &str = "address";
 const RIVALS: &str = "rivals";
 const DATABASE: &str = "database";
 const LEGACY: &str = "legacy";
+const CLUSTER_NAME: &str = "cluster-name";
 /// The record with the members' versions. Its value is CBOR.
 pub(crate) const VERSIONS: &str = "versions";
 
@@ -142,6 +143,14 @@ impl NodeRecord {
 
     pub(crate) fn set_initial_cluster(&mut self, initial_cluster: &InitialCluster) -> Result<(), StoreError> {
         self.set(INITIAL_CLUSTER, Some(initial_cluster))
+    }
+
+    /// Stores the cluster's name, unless it is missing or empty. Returns the name that is stored then.
+    pub(crate) fn name_cluster(&mut self, name: Option<String>) -> Result<String, StoreError> {
+        match name.filter(|it| !it.is_empty()) {
+            Some(name) => self.set(CLUSTER_NAME, Some(&name)).map(|()| name),
+            None => self.identity.get(CLUSTER_NAME).map(Option::unwrap_or_default),
+        }
     }
 
     pub(crate) fn names(&self) -> Result<HostNames, StoreError> {

@@ -231,3 +231,25 @@ async fn a_trial_with_a_copied_list_never_stops_a_single_node() {
     pass(MINUTE).await;
     assert_eq!(original.call(&1).await, Ok(1));
 }
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn new_nodes_stay_out_of_a_cluster_with_another_name() {
+    for running_name in ["shop", ""] {
+        let mut hosts = hosts(3);
+        let named =
+            |host: &Host, name: &str| host.builder().options(|it| it.cluster_name = Some(name.to_owned()));
+        let first = soon(named(&hosts[0], running_name).bootstrap(FIRST)).await.unwrap();
+        let mut strangers = [1, 2].map(|at| tokio::spawn(named(&hosts[at], "test").bootstrap(PEERS)));
+        assert_waiting(&mut strangers).await;
+        assert_eq!(first.members().iter().count(), 1);
+        strangers.iter().for_each(tokio::task::JoinHandle::abort);
+        hosts[1..].iter_mut().for_each(Host::wipe);
+
+        let _heir = soon(hosts[1].builder().bootstrap(PEERS)).await.unwrap();
+        let join =
+            |name| soon(named(&hosts[2], name).advertise("db-2:7000").start(Start::join(["db-1:7000"])));
+        assert_says(join("test").await.unwrap_err(), &format!("has the cluster name {running_name:?}"));
+        join(running_name).await.unwrap();
+    }
+}

@@ -56,6 +56,7 @@ impl Serialize for Config {
         map.serialize_entry("heartbeat_interval", &duration(self.heartbeat_interval))?;
         map.serialize_entry("votes", &self.votes)?;
         map.serialize_entry("join_only", &self.join_only)?;
+        map.serialize_entry("cluster_name", &self.cluster_name)?;
         map.serialize_entry("max_lock_ttl", &self.max_lock_ttl.map(duration))?;
         map.serialize_entry("allow_plaintext", &self.allow_plaintext)?;
         map.serialize_entry("tls", &self.tls)?;

@@ -4,7 +4,7 @@ use super::value::Invalid;
 
 pub(super) const SECTIONS: [&str; 5] = ["tls", "limits", "disk", "groups", "leader"];
 
-pub(super) const KEYS: [&str; 37] = [
+pub(super) const KEYS: [&str; 38] = [
     "data",
     "listen",
     "advertise",
@@ -15,6 +15,7 @@ pub(super) const KEYS: [&str; 37] = [
     "heartbeat_interval",
     "votes",
     "join_only",
+    "cluster_name",
     "max_lock_ttl",
     "allow_plaintext",
     "tls.secret_file",
@@ -72,7 +73,10 @@ impl Variable {
         // Match later keys only with up to two typos. Programs may have used `SYNOD_LEADER` or `SYNOD_JOIN` before those existed.
         let is_candidate = |key: &&str| {
             let is_later = split(key).0 == "leader"
-                || matches!(split(key).1, "join_only" | "max_lock_ttl" | "use_node_protocol");
+                || matches!(
+                    split(key).1,
+                    "join_only" | "cluster_name" | "max_lock_ttl" | "use_node_protocol"
+                );
             !is_later || strsim::osa_distance(&name.to_ascii_uppercase(), &variable(key)) <= 2
         };
         match closest(rest, KEYS.into_iter().filter(is_candidate)).filter(is_meant) {

@@ -42,6 +42,7 @@ pub struct Config {
     pub(super) heartbeat_interval: Duration,
     pub(super) votes: bool,
     pub(super) join_only: bool,
+    pub(super) cluster_name: Option<String>,
     pub(super) max_lock_ttl: Option<Duration>,
     /// Invariant: `None` without the feature `tls`.
     pub(super) tls: Option<TlsSettings>,
@@ -90,6 +91,7 @@ impl Default for Config {
             heartbeat_interval: options.consensus.heartbeat_interval,
             votes: options.votes,
             join_only: options.join_only,
+            cluster_name: None,
             max_lock_ttl: options.max_lock_ttl,
             tls: None,
             limits: options.limits,
@@ -116,6 +118,7 @@ impl Config {
             "heartbeat_interval" => self.heartbeat_interval = value.duration()?,
             "votes" => self.votes = value.flag()?,
             "join_only" => self.join_only = value.flag()?,
+            "cluster_name" => self.cluster_name = Some(value.text()?),
             "max_lock_ttl" => self.max_lock_ttl = Some(value.duration()?),
             "allow_plaintext" => self.allow_plaintext = value.flag()?,
             "tls.secret_file" => self.enable_tls()?.secret_file = Some(value.path()?),

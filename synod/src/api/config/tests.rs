@@ -19,6 +19,7 @@ election_timeout = "1.5s"
 heartbeat_interval = "50 ms"
 votes = false
 join_only = true
+cluster_name = "shop"
 max_lock_ttl = "10m"
 allow_plaintext = true
 
@@ -256,7 +257,8 @@ fn no_error_quotes_a_misplaced_secret() {
         format!("listen = 'a.example:{SECRET}'"),
         format!("tls = {{ cert = '{SECRET}', key = '{SECRET}', ca = '{SECRET}' }}"),
     ];
-    let takes_any_text = |key: &str| ["data", "groups.zone", "leader.nodes", "leader.zones"].contains(&key);
+    let takes_any_text =
+        |key: &str| ["data", "cluster_name", "groups.zone", "leader.nodes", "leader.zones"].contains(&key);
     files.extend(KEYS.iter().filter(|key| !takes_any_text(key)).map(|key| format!("{key} = '{SECRET}'")));
     for file in files {
         let error =

@@ -27,11 +27,19 @@ const PANIC_FLUSH: Duration = Duration::from_millis(100);
 /// # Errors
 /// If the process has a subscriber already, or the thread can't be started.
 pub fn init_logging() -> io::Result<Logging> {
-    let queue = LogQueue::start(io::stderr())?;
+    init_logging_to(Box::new(io::stderr()), LevelFilter::INFO)
+}
+
+/// Like [`init_logging`], with another output and another default level.
+///
+/// # Errors
+/// Like `init_logging`.
+pub fn init_logging_to(output: Box<dyn Write + Send>, level: LevelFilter) -> io::Result<Logging> {
+    let queue = LogQueue::start(output)?;
     let chosen = std::env::var("RUST_LOG").ok().filter(|text| !text.trim().is_empty());
     let chosen = chosen.map(|text| text.parse::<Targets>()).transpose();
     let filter = chosen.as_ref().ok().cloned().flatten();
-    let filter = filter.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
+    let filter = filter.unwrap_or_else(|| Targets::new().with_default(level));
     let (events, panics) = (Arc::new(Lines(Arc::clone(&queue))), Lines(Arc::clone(&queue)));
     let output = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(events).with_filter(filter);
     tracing_subscriber::registry().with(output).try_init().map_err(io::Error::other)?;
@@ -40,7 +48,7 @@ pub fn init_logging() -> io::Result<Logging> {
         panics.0.flush(PANIC_FLUSH);
     }));
     if let Err(error) = chosen {
-        tracing::warn!("logging at the level info, because RUST_LOG is invalid: {error}");
+        tracing::warn!("logging at the level {level}, because RUST_LOG is invalid: {error}");
     }
     Ok(Logging(Lines(queue)))
 }
