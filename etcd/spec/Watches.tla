@@ -16,7 +16,7 @@ VARIABLES
     reading,    \* the copy from which the stream reads, if it does
     next,       \* the watcher has got its events before this revision
     got,
-    progress,   \* the last revision in a progress notification
+    progress,   \* the last revision in the header of a response
     cancelled
 
 vars == <<history, view, behind, reading, next, got, progress, cancelled>>
@@ -33,6 +33,7 @@ Marked(revision) == IF behind = 0 THEN revision ELSE Min(behind, revision)
 IsLost == next < reading.swept
 IsSynced == behind = 0 /\ reading = Empty
 After(last) == last + 1
+Header(last) == last
 
 Init ==
     /\ history = Empty /\ view = Empty /\ reading = Empty
@@ -67,10 +68,10 @@ Deliver ==
     /\ reading # Empty /\ ~IsLost
     /\ \E last \in Min(next, reading.revision)..reading.revision :
         /\ got' = got \o Sorted(Visible(reading, next, last))
-        /\ next' = After(last)
+        /\ next' = After(last) /\ progress' = Header(last)
         /\ behind' = IF last < reading.revision THEN Marked(next') ELSE behind
     /\ reading' = Empty
-    /\ UNCHANGED <<history, view, progress, cancelled>>
+    /\ UNCHANGED <<history, view, cancelled>>
 
 Notify ==
     /\ ~cancelled /\ IsSynced /\ progress' = view.revision

@@ -7,4 +7,5 @@ Overwrites(revision) == revision
 NeverLost == FALSE
 IgnoresBehind == reading = Empty
 Repeats(last) == last
+CurrentRevision(last) == reading.revision
 ===============================================================================

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use synod::service::{Frozen, StoreError};
 use synod::{App, Queries, Query};
 
+use crate::store::reservations::overlap;
 use crate::store::state::State;
 use crate::store::{Command, Reply, Store};
 
@@ -24,14 +25,15 @@ pub trait Embed: App<Command: Send + Sync, Reply: Send> + Sized {
     fn reply(reply: Self::Reply) -> Option<Reply>;
 }
 
-/// Registers the query with which keep-alives reach the leader.
+/// Registers the queries that members send each other, such as keep-alives.
 pub fn add_queries<A: Embed>(queries: &mut Queries<A>) {
     queries.add::<TimeToLive>();
+    queries.add::<IsAddedAsLearner>();
 }
 
 /// The application of a node that only serves etcd's API. It streams its snapshots, so they take no memory.
 #[derive(Clone, Debug, Default)]
-pub struct Etcd(Store);
+pub struct Etcd(pub(crate) Store);
 
 /// The arguments of [`Store::time_to_live`].
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -47,6 +49,20 @@ impl<A: Embed> Query<A> for TimeToLive {
 
     fn run(self, app: &A) -> Option<Bytes> {
         app.store().time_to_live(self.id, self.renew, self.with_keys).map(|it| it.encode_to_vec().into())
+    }
+}
+
+/// Whether `member add --learner` has named one of these peer URLs, and that member isn't promoted yet.
+#[derive(Serialize, Deserialize)]
+pub struct IsAddedAsLearner(pub Vec<String>);
+
+impl<A: Embed> Query<A> for IsAddedAsLearner {
+    const NAME: &'static str = "synod-etcd/is-added-as-learner";
+    type Reply = bool;
+
+    fn run(self, app: &A) -> bool {
+        let fitting = app.store().state.reservations.iter().filter(|it| overlap(&it.peer_urls, &self.0));
+        fitting.min_by_key(|it| it.node).is_some_and(|it| it.is_learner)
     }
 }
 
@@ -92,6 +108,8 @@ impl synod::State for Etcd {
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
+        // Both states at once would take twice the quota. After an error the node stops, so nobody sees the empty one.
+        self.0.clear();
         self.0 = State::read_from(snapshot)?.into();
         Ok(())
     }

@@ -1,8 +1,14 @@
 //! The client port. gRPC, the JSON gateway and the probes share it, as in etcd.
 
+mod authority;
 mod call;
 mod connection;
 mod gateway;
 pub(crate) mod grpc;
 pub(crate) mod listener;
+mod listing;
+mod methods;
+pub(crate) mod probes;
 pub(crate) mod routes;
+mod scrape;
+mod traffic;

@@ -1,4 +1,4 @@
-//! What only the leader does: it ends leases, compacts the history, and frees what is compacted. The node drops these loops when it is deposed.
+//! What only the leader does: it ends leases, compacts the history, frees what is compacted, and keeps the reservations current.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -14,7 +14,7 @@ use crate::options::Retention;
 use crate::replica::Replica;
 use crate::store::Store;
 use crate::wire::kv::{CompactionRequest, Empty};
-use crate::wire::log::Sweep;
+use crate::wire::log::{Caller, Reservation, Sweep};
 
 /// A lease ends at most this much after its deadline, plus the time to commit that.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -22,11 +22,12 @@ const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The node drops these loops when it is deposed.
 pub(crate) async fn lead(replica: Arc<Replica>) -> Infallible {
     tokio::select! {
         never = expire_leases(&replica) => never,
         never = sweep_behind(&replica) => never,
-        never = compact(&replica) => never,
+        never = tidy_reservations(&replica) => never,
     }
 }
 
@@ -68,8 +69,30 @@ async fn sweep_behind(replica: &Replica) -> Infallible {
     }
 }
 
-async fn compact(replica: &Replica) -> Infallible {
-    let Some(retention) = replica.options.retention else { return std::future::pending().await };
+/// Follows promotions and removals, which `synodctl` and the nodes themselves make too.
+async fn tidy_reservations(replica: &Replica) -> Infallible {
+    loop {
+        sleep(SWEEP_INTERVAL).await;
+        let step = async {
+            let all = replica.read(Consistency::Stale, |it| it.state.reservations.clone()).await?;
+            let members = replica.members();
+            for old in Vec::from_iter(all.iter().filter(|it| it.node != 0).cloned()) {
+                if members.is_retired(old.node.into()) {
+                    replica.call(Reservation { peer_urls: Vec::new(), ..old }).await?;
+                } else if old.is_learner && members.votes(old.node.into()) {
+                    replica.call(Reservation { is_learner: false, ..old }).await?;
+                }
+            }
+            Ok(())
+        };
+        report("updating the member list", step.await);
+    }
+}
+
+/// Runs on every member, so that a new leader already knows how old the revisions are.
+pub(crate) async fn compact(replica: Arc<Replica>) {
+    let Some(retention) = replica.options.retention else { return };
+    let server = Caller { is_server: true, ..Caller::default() };
     let interval = match retention {
         Retention::Period(period) => (period / 10).clamp(EXPIRY_INTERVAL, Duration::from_secs(3600)),
         Retention::Revisions(_) => COMPACTION_INTERVAL,
@@ -88,8 +111,8 @@ async fn compact(replica: &Replica) -> Infallible {
                 }
             };
             // A compaction at revision 1 would free nothing.
-            if revision > compacted.max(1) {
-                replica.call(CompactionRequest { revision, physical: false }).await?;
+            if revision > compacted.max(1) && replica.status.borrow().leader == Some(replica.node_id.into()) {
+                replica.call_as(&server, CompactionRequest { revision, physical: false }).await?;
             }
             Ok(())
         };

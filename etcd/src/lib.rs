@@ -2,6 +2,7 @@
 
 mod api;
 mod app;
+mod backup;
 mod error;
 mod http;
 mod import;
@@ -19,10 +20,13 @@ pub use options::{Options, Retention};
 pub use server::{Server, StartError};
 pub use store::{Command, Reply, Store};
 
-/// For this crate's tests, checks and benchmarks. It may change in any release.
+/// For this crate's program, tests, checks and benchmarks. It may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::app::IsAddedAsLearner;
+    pub use crate::backup::read_snapshot;
     pub use crate::import::client::Client;
+    pub use crate::server::Monitoring;
     pub use crate::wire::json::Json;
-    pub use crate::wire::{cluster::*, kv::*, lease::*, log, recipes::*, watch::*};
+    pub use crate::wire::{auth::*, cluster::*, kv::*, lease::*, log, recipes::*, watch::*};
 }

@@ -30,6 +30,18 @@ pub struct Options {
     pub no_leader_timeout: Duration,
     /// Lets the leader compact the history. Default none, so that clients must do that, as Kubernetes does.
     pub retention: Option<Retention>,
+    /// The cost of bcrypt for new passwords, from 4 to 31. Default 10.
+    pub bcrypt_cost: u32,
+    /// How long a token is valid. Default five minutes.
+    pub token_ttl: Duration,
+    /// Whether that time begins again with each use of the token on this member. Default true.
+    pub renews_tokens: bool,
+    /// Whether a client without a token is the user that its certificate's common name names. Default true.
+    pub certificates_name_users: bool,
+    /// Whether the JSON gateway is served. Default true.
+    pub has_gateway: bool,
+    /// Whether the metrics include the duration of each call. Default false.
+    pub times_calls: bool,
 }
 
 /// How much of the history an automatic compaction keeps.
@@ -60,6 +72,12 @@ impl Default for Options {
             request_timeout: Duration::from_secs(7),
             no_leader_timeout: Duration::from_secs(3),
             retention: None,
+            bcrypt_cost: 10,
+            token_ttl: Duration::from_secs(300),
+            renews_tokens: true,
+            certificates_name_users: true,
+            has_gateway: true,
+            times_calls: false,
         }
     }
 }
@@ -83,8 +101,13 @@ impl Options {
         if !times.iter().all(|it| (Duration::from_millis(10)..=Duration::from_secs(86_400)).contains(it)) {
             return Err("the progress interval and the timeouts must be between 10 ms and a day");
         }
-        if !(1024..=16 << 20).contains(&self.max_request_bytes) {
-            return Err("the maximum of request bytes must be between 1 KiB and 16 MiB");
+        if !(1024..=32 << 20).contains(&self.max_request_bytes) {
+            return Err("the maximum of request bytes must be between 1 KiB and 32 MiB");
+        }
+        if !(4..=31).contains(&self.bcrypt_cost) || self.token_ttl < Duration::from_secs(1) {
+            return Err(
+                "the cost of bcrypt must be between 4 and 31, and the TTL of tokens at least a second",
+            );
         }
         if self.max_txn_ops == 0 || self.quota_bytes == 0 || self.max_connections == 0 {
             return Err(

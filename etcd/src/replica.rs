@@ -1,6 +1,7 @@
 //! The node as the API uses it: without the application's type, with deadlines, and with etcd's errors.
 
 use std::any::Any;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -15,12 +16,14 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 use crate::app::{Embed, TimeToLive};
-use crate::error::{NO_LEADER, NO_SPACE, STOPPED, TIMED_OUT, TOO_MANY_REQUESTS, UNEXPECTED_REPLY};
+use crate::error::{
+    NO_LEADER, NO_SPACE, STOPPED, TIMED_OUT, TOO_MANY_REQUESTS, UNEXPECTED_REPLY, USER_EMPTY,
+};
 use crate::options::Options;
 use crate::store::{Command, Reply, Store};
 use crate::wire::kv::Header;
 use crate::wire::lease::LeaseResponse;
-use crate::wire::log::{Change, Outcome};
+use crate::wire::log::{Accounts, Caller, Change, Outcome};
 
 /// The writes in progress may have this many bytes, each with an overhead that allows 16,384 small ones.
 const PENDING_BYTES: usize = 256 << 20;
@@ -29,6 +32,8 @@ const WRITE_OVERHEAD_BYTES: usize = 16 << 10;
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// The pause before a question about a lease is repeated.
 const LEASE_RETRY: Duration = Duration::from_millis(20);
+/// A member that announces this log format of Synod also reads accounts, reservations and short revisions.
+const LOG_FORMAT: u8 = 5;
 
 type Reader = Box<dyn FnOnce(&Store) -> Box<dyn Any + Send> + Send>;
 
@@ -42,6 +47,7 @@ trait AnyNode: Send + Sync {
     ) -> BoxFuture<'_, Result<Box<dyn Any + Send>, ReadError>>;
     fn ask_leader(&self, query: TimeToLive) -> BoxFuture<'_, Result<Option<Bytes>, CallError>>;
     fn members(&self) -> Configuration;
+    fn lacks_space(&self) -> bool;
     fn stopped(&self) -> BoxFuture<'_, Option<String>>;
 }
 
@@ -51,7 +57,13 @@ pub(crate) struct Replica {
     pub(crate) admin: Admin,
     pub(crate) status: watch::Receiver<synod::Status>,
     pub(crate) cluster_id: u64,
+    pub(crate) node_id: u64,
+    /// The id under which etcd's clients know this node.
     pub(crate) member_id: u64,
+    /// A recent copy, to verify tokens without a read. The state decides what a caller may do.
+    pub(crate) accounts: watch::Sender<Arc<Accounts>>,
+    /// How many commands have got no outcome.
+    pub(crate) failed_calls: AtomicU64,
     /// The last log index whose reply this node has sent to a client. A follower can get a reply before it applies the entry.
     acknowledged: AtomicU64,
     pending: Semaphore,
@@ -79,6 +91,10 @@ impl<A: Embed> AnyNode for (Node<synod::Replica<A>>, Client<A>) {
         self.0.members()
     }
 
+    fn lacks_space(&self) -> bool {
+        synod::internal::lacks_space(&self.0)
+    }
+
     fn stopped(&self) -> BoxFuture<'_, Option<String>> {
         Box::pin(self.0.stopped())
     }
@@ -96,6 +112,9 @@ impl Replica {
                 .unwrap_or_default()
                 .max(1),
             member_id: node.identity().id.get(),
+            node_id: node.identity().id.get(),
+            accounts: watch::Sender::default(),
+            failed_calls: AtomicU64::new(0),
             acknowledged: AtomicU64::new(0),
             pending: Semaphore::new(PENDING_BYTES),
         }
@@ -110,16 +129,76 @@ impl Replica {
         self.node.members()
     }
 
+    /// Whether writes fail because no quorum has room on its disks.
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.node.lacks_space()
+    }
+
+    /// How many commands are in progress. Large ones count several times.
+    pub(crate) fn pending_calls(&self) -> usize {
+        (PENDING_BYTES - self.pending.available_permits()) / WRITE_OVERHEAD_BYTES
+    }
+
+    /// Fails if a member would stall at the commands that release 2078c7b4 lacks.
+    pub(crate) async fn require_upgraded(&self) -> Result<(), Status> {
+        let versions = self.admin.details().await.map_err(|_| self.unavailable())?.versions;
+        match versions.iter().find(|it| it.log_format < Some(LOG_FORMAT)) {
+            Some(old) => Err(Status::failed_precondition(format!(
+                "synod-etcd: member {:x} runs an earlier release; upgrade it first",
+                old.id
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Reads the accounts, and keeps them as the recent copy.
+    pub(crate) async fn read_accounts(&self, consistency: Consistency) -> Result<Arc<Accounts>, Status> {
+        let recent = self.accounts.clone();
+        self.read(consistency, move |it| {
+            recent.send_replace(Arc::clone(&it.state.accounts));
+            Arc::clone(&it.state.accounts)
+        })
+        .await
+    }
+
+    /// Like [`call`](Self::call), for a command that needs a permission. It names its caller only once authentication is on, so that the log
+    /// of any other cluster stays readable for release 2078c7b4.
+    pub(crate) fn call_as(
+        &self,
+        caller: &Caller,
+        change: impl Into<Change>,
+    ) -> impl Future<Output = Result<Outcome, Status>> {
+        let (change, is_anonymous) = (change.into(), *caller == Caller::default());
+        let is_named = !is_anonymous && self.accounts.borrow().is_enabled;
+        let spare = (!is_anonymous && !is_named).then(|| Box::new(change.clone()));
+        let call = self.propose(change, is_named.then(|| caller.clone()));
+        async move {
+            match (call.await, spare) {
+                (Err(error), Some(change)) if error.message() == USER_EMPTY.1 => {
+                    self.propose(*change, Some(caller.clone())).await
+                }
+                (outcome, _) => outcome,
+            }
+        }
+    }
+
     pub(crate) async fn stopped(&self) {
         self.node.stopped().await;
     }
 
     /// Executes a command exactly once, also if the leader changes meanwhile.
     pub(crate) fn call(&self, change: impl Into<Change>) -> impl Future<Output = Result<Outcome, Status>> {
-        let change = change.into();
+        self.propose(change.into(), None)
+    }
+
+    fn propose(
+        &self,
+        change: Change,
+        caller: Option<Caller>,
+    ) -> impl Future<Output = Result<Outcome, Status>> {
         let bytes = u32::try_from(change.encoded_len() + WRITE_OVERHEAD_BYTES).unwrap_or(u32::MAX);
         // The future holds only this box, and no further copies of the command.
-        let call = self.node.call(Command::new(change, self.options.quota_bytes));
+        let call = self.node.call(Command::new(change, self.options.quota_bytes, caller));
         async move {
             let _room = self.pending.try_acquire_many(bytes).map_err(|_| TOO_MANY_REQUESTS)?;
             let Reply(outcome) =
@@ -155,9 +234,15 @@ impl Replica {
     pub(crate) async fn local(&self) -> Consistency {
         let acknowledged = self.acknowledged.load(Ordering::Relaxed);
         if self.status.borrow().applied_index.get() < acknowledged {
-            // Without a quorum, the read is served all the same, as a stale one.
-            drop(timeout(CATCH_UP, self.read(Consistency::Linearizable, |_| ())).await);
+            return self.freshest().await;
         }
+        Consistency::Stale
+    }
+
+    /// Prepares a read that should be current, but must also work without a quorum.
+    pub(crate) async fn freshest(&self) -> Consistency {
+        // Without a quorum, the read is served all the same, as a stale one.
+        drop(timeout(CATCH_UP, self.read(Consistency::Linearizable, |_| ())).await);
         Consistency::Stale
     }
 
@@ -182,6 +267,7 @@ impl Replica {
 
     fn call_failed(&self, error: CallError) -> Status {
         tracing::debug!(%error, "a request has failed");
+        self.failed_calls.fetch_add(1, Ordering::Relaxed);
         match error {
             CallError::Unknown(_) => TIMED_OUT.into(),
             CallError::Unavailable(_) => self.unavailable(),

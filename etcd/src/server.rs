@@ -13,10 +13,11 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
-use crate::api::service::Api;
+use crate::api::service::{Api, Health};
 use crate::app::Embed;
 use crate::error::STOPPED;
 use crate::http::listener;
+use crate::http::probes::Probes;
 use crate::http::routes::Routes;
 use crate::leader;
 use crate::options::Options;
@@ -57,8 +58,9 @@ impl Server {
         options: Options,
     ) -> Result<Self, StartError> {
         options.check().map_err(StartError::Options)?;
-        let (api, mut tasks) = (Arc::new(Api::new(Replica::new(node, options))), JoinSet::new());
-        announce(&api.replica).await?;
+        let mut replica = Replica::new(node, options);
+        replica.member_id = announce(&replica).await?;
+        let (api, mut tasks) = (Arc::new(Api::new(replica)), JoinSet::new());
         let (leading, replica) = (node.clone(), Arc::clone(&api.replica));
         tasks.spawn(async move {
             leading.while_leader(|| leader::lead(Arc::clone(&replica))).await;
@@ -67,18 +69,24 @@ impl Server {
     }
 
     fn run(api: Arc<Api>, node: Router, mut tasks: JoinSet<()>) -> Self {
-        let (watching, monitoring) = (Arc::clone(&api), Arc::clone(&api));
+        let [watching, monitoring, tidying] = [&api; 3].map(Arc::clone);
+        tasks.spawn(leader::compact(Arc::clone(&api.replica)));
+        tasks.spawn(async move { tidying.tidy().await });
         tasks.spawn(async move { watching.hub.run(&watching.replica).await });
         tasks.spawn(async move { monitoring.monitor().await });
-        Self { routes: Routes { api, node }, _tasks: tasks }
+        Self { routes: Routes::new(api, Probes::new(node)), _tasks: tasks }
     }
 
     /// Serves gRPC, the JSON gateway, `/health`, `/version` and the routes of [`synod::http`], until the node stops. Call it once for each port.
     ///
-    /// Without `tls`, whoever can connect may read, write and remove members. With it, each client's certificate decides.
+    /// Without `tls`, whoever can connect may read, write and remove members, until authentication is enabled. With `tls`, each client's
+    /// certificate also limits what it may do.
     /// gRPC clients need ALPN, so load it from [`PemFiles::server`](synod::PemFiles::server) with `alpn(&["h2", "http/1.1"])`.
     pub async fn serve(&self, listener: TcpListener, tls: Option<Tls>) {
-        listener::serve(&self.routes, listener, tls).await;
+        let (mut health, limit) =
+            (self.routes.api.health.subscribe(), self.routes.api.replica.options.max_connections);
+        let stopped = async { health.wait_for(|it| *it == Health::Stopped).await.is_ok() };
+        listener::serve(Arc::new(self.routes.clone()), (listener, tls), limit, stopped).await;
     }
 
     /// Serves one connection that you have accepted and authenticated yourself, such as a Unix socket or a pipe in memory, until it ends.
@@ -87,12 +95,39 @@ impl Server {
     /// If the connection fails, or the client doesn't speak HTTP.
     pub async fn serve_connection(&self, stream: impl Stream, role: Role) -> io::Result<()> {
         let shutdown = GracefulShutdown::new();
-        listener::requests(self.routes.clone(), Box::new(stream), role, shutdown.watcher()).await
+        listener::requests(Arc::new(self.routes.clone()), Box::new(stream), role, shutdown.watcher()).await
     }
 }
 
-async fn announce(replica: &Replica) -> Result<(), StartError> {
-    while let Err(error) = try_to_announce(replica).await {
+/// The health checks and metrics for a port of their own, which answers while the node starts.
+#[derive(Clone, Debug)]
+pub struct Monitoring(Probes);
+
+impl Monitoring {
+    /// `node` is from `NodeBuilder::http_router`.
+    pub fn new(node: Router) -> Self {
+        Self(Probes::new(node))
+    }
+
+    /// Reports on this server from now on.
+    pub fn attach(&self, server: &Server) {
+        self.0.attach(&server.routes.api);
+    }
+
+    /// Serves until the future is dropped.
+    pub async fn serve(self, listener: TcpListener, tls: Option<Tls>) {
+        let limit = Options::default().max_connections;
+        listener::serve(Arc::new(self.0), (listener, tls), limit, std::future::pending::<()>()).await;
+    }
+}
+
+/// Returns this member's id.
+async fn announce(replica: &Replica) -> Result<u64, StartError> {
+    loop {
+        let error = match try_to_announce(replica).await {
+            Ok(id) => return Ok(id),
+            Err(error) => error,
+        };
         match error.code() {
             _ if error.message() == STOPPED.1 => return Err(StartError::Stopped),
             Code::Unavailable | Code::ResourceExhausted => {
@@ -102,16 +137,20 @@ async fn announce(replica: &Replica) -> Result<(), StartError> {
         }
         sleep(Duration::from_millis(100)).await;
     }
-    Ok(())
 }
 
-async fn try_to_announce(replica: &Replica) -> Result<(), Status> {
+async fn try_to_announce(replica: &Replica) -> Result<u64, Status> {
     let Options { name, client_urls, peer_urls, .. } = replica.options.clone();
-    let member = Member { id: replica.member_id, name, peer_urls, client_urls, is_learner: false };
-    replica.call(Announce { cluster: replica.cluster_id, member: Some(member) }).await?;
-    replica.read(Consistency::Linearizable, |_| ()).await?;
+    let (cluster, id) = (replica.cluster_id, replica.node_id);
+    let is_restored =
+        replica.read(Consistency::Linearizable, move |it| it.state.is_restored(cluster)).await?;
+    let short_revisions = is_restored && replica.require_upgraded().await.is_ok();
+    let member = Some(Member { id, name, peer_urls, client_urls, is_learner: false });
+    replica.call(Announce { cluster, member, short_revisions }).await?;
+    replica.read_accounts(Consistency::Linearizable).await?;
     // Fail early if the application has forgotten `add_queries`. Otherwise keep-alives would fail later, and all leases would expire.
-    replica.probe_queries().await
+    replica.probe_queries().await?;
+    replica.read(Consistency::Stale, move |it| it.state.reservations.member_id(id)).await
 }
 
 impl fmt::Debug for Server {

@@ -1,18 +1,21 @@
 //! The replicated state machine. Nothing here does I/O.
 
+pub(crate) mod accounts;
 mod deadlines;
 pub(crate) mod history;
 mod key;
-mod keyspace;
+pub(crate) mod keyspace;
 pub(crate) mod range;
 pub(crate) mod read;
+pub(crate) mod reservations;
+pub(crate) mod rights;
 mod snapshot;
 pub(crate) mod state;
 mod txn;
 pub(crate) mod view;
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
 use prost::Message;
@@ -24,7 +27,7 @@ use self::state::State;
 use self::view::{Subscription, View};
 use crate::error::Refusal;
 use crate::wire::lease::LeaseResponse;
-use crate::wire::log::{Change, Entry, Expire, Kind, Outcome};
+use crate::wire::log::{Caller, Change, Entry, Expire, Kind, Outcome};
 
 /// How many leases one command may end.
 const MAX_EXPIRIES: usize = 1024;
@@ -49,11 +52,11 @@ pub struct Reply(pub(crate) Outcome);
 
 impl Store {
     /// Executes a command. `index` is the one that [`App::apply`](synod::App::apply) got.
-    #[allow(clippy::needless_pass_by_value, reason = "like `App::apply`")]
-    pub fn apply(&mut self, command: Command, index: u64) -> Reply {
+    pub fn apply(&mut self, mut command: Command, index: u64) -> Reply {
+        let caller = command.0.caller.take().unwrap_or_default();
         self.state.index = index;
         let revision_before = self.state.keys.history.revision;
-        let result = command.change().map_or(Ok(None), |it| self.state.apply(it, command.0.quota));
+        let result = command.change().map_or(Ok(None), |it| self.state.apply(it, &caller, command.0.quota));
         let outcome = Outcome { index, revision: self.state.keys.history.revision, ..Outcome::default() };
         if outcome.revision != revision_before {
             let subscription = self.subscription.get_mut().unwrap_or_else(PoisonError::into_inner).upgrade();
@@ -74,7 +77,18 @@ impl Store {
     }
 
     pub(crate) fn view(&self) -> View {
-        View { index: self.state.index, history: self.state.keys.history.clone() }
+        View {
+            index: self.state.index,
+            history: self.state.keys.history.clone(),
+            accounts: Arc::clone(&self.state.accounts),
+        }
+    }
+
+    /// Frees the state before a snapshot replaces it, and asks the server to let go of its clones.
+    pub(crate) fn clear(&mut self) {
+        let subscription =
+            std::mem::take(self).subscription.into_inner().unwrap_or_else(PoisonError::into_inner);
+        subscription.upgrade().inspect(|it| it.cleared.notify_one());
     }
 
     /// Replaces the current subscription. Restoring a snapshot also ends a subscription.
@@ -145,8 +159,8 @@ impl Store {
 }
 
 impl Command {
-    pub(crate) fn new(change: Change, quota: u64) -> Self {
-        Self(Entry { change: Some(change), quota })
+    pub(crate) fn new(change: Change, quota: u64, caller: Option<Caller>) -> Self {
+        Self(Entry { change: Some(change), quota, caller })
     }
 
     /// The answer for [`App::frees_space`](synod::App::frees_space).

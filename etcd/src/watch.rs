@@ -4,6 +4,7 @@
 //! overtake an event, and nothing piles up for a slow client.
 
 pub(crate) mod hub;
+mod index;
 mod watcher;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -18,9 +19,11 @@ use tonic::Status;
 
 use self::hub::Hub;
 use self::watcher::{BATCH_BYTES, Watcher};
+use crate::error::Refusal;
 use crate::replica::Replica;
 use crate::store::Store;
 use crate::store::view::View;
+use crate::wire::log::Caller;
 use crate::wire::watch::{Event, Filter, WatchAction, WatchCreateRequest, WatchRequest, WatchResponse};
 
 /// The id in a response that concerns no watcher, or all of them.
@@ -35,6 +38,7 @@ const WATCHERS_PER_TURN: usize = 32;
 struct WatchStream {
     replica: Arc<Replica>,
     hub: Arc<Hub>,
+    caller: Arc<Caller>,
     number: u64,
     wake: Arc<Notify>,
     watchers: BTreeMap<i64, Watcher>,
@@ -53,12 +57,13 @@ struct WatchStream {
 pub(crate) fn serve(
     replica: Arc<Replica>,
     hub: Arc<Hub>,
+    caller: Arc<Caller>,
     requests: BoxStream<'static, Result<WatchRequest, Status>>,
 ) -> BoxStream<'static, Result<WatchResponse, Status>> {
     let period = replica.options.progress_interval;
     let mut ticks = interval_at(Instant::now() + period, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let state = (Box::new(WatchStream::new(replica, hub)), requests.fuse(), ticks);
+    let state = (Box::new(WatchStream::new(replica, hub, caller)), requests.fuse(), ticks);
     let responses = stream::try_unfold(state, |(mut this, mut requests, mut ticks)| async move {
         loop {
             if let Some(response) = this.ready.pop_front() {
@@ -81,13 +86,14 @@ pub(crate) fn serve(
 }
 
 impl WatchStream {
-    fn new(replica: Arc<Replica>, hub: Arc<Hub>) -> Self {
+    fn new(replica: Arc<Replica>, hub: Arc<Hub>, caller: Arc<Caller>) -> Self {
         let wake = Arc::default();
         let number = hub.lock().open(Arc::clone(&wake));
         let (watchers, ready) = (BTreeMap::new(), VecDeque::new());
         Self {
             replica,
             hub,
+            caller,
             number,
             wake,
             watchers,
@@ -117,9 +123,12 @@ impl WatchStream {
     fn create(&mut self, request: WatchCreateRequest, view: View) {
         let (mut watcher, hub) = (Watcher::new(request), Arc::clone(&self.hub));
         let mut all = hub.lock();
-        if let Some(reason) = self.refusal(&watcher, all.count) {
+        let keys = watcher.keys();
+        let denial = view.accounts.rights(&self.caller).and_then(|it| it.read(keys.key, keys.end)).err();
+        if let Some(cancel_reason) =
+            denial.map(as_reason).or_else(|| self.refusal(&watcher, all.count).map(str::to_owned))
+        {
             let refusal = self.response(NO_WATCHER, view.history.revision);
-            let cancel_reason = reason.to_owned();
             return self.ready.push_back(WatchResponse {
                 created: true,
                 canceled: true,
@@ -136,6 +145,9 @@ impl WatchStream {
         hub.refresh();
         let revision = all.history.revision;
         watcher.floor = all.history.compacted;
+        if all.history.is_from_lost_cluster(watcher.next) {
+            watcher.next = 1;
+        }
         match watcher.next {
             0 => watcher.next = revision + 1,
             start if start <= revision => all.set_behind((self.number, id), start),
@@ -209,11 +221,24 @@ impl WatchStream {
     fn deliver_one(&mut self) -> Option<usize> {
         let mut all = self.hub.lock();
         let (id, missed_from) = all.take_behind((self.number, self.last_served))?;
-        let history = all.history.clone();
+        let (history, blocks, accounts) =
+            (all.history.clone(), Arc::clone(&all.blocks), Arc::clone(&all.accounts));
         drop(all);
         let Some(watcher) = self.watchers.get_mut(&id) else { return Some(0) };
         (self.last_served, watcher.next) = (id, watcher.next.max(missed_from));
-        let Some(events) = watcher.read(&history) else {
+        // A watcher outlasts its token, but not its permission.
+        let keys = watcher.keys();
+        if let Err(denial) = accounts.rights_of(&self.caller.name).and_then(|it| it.read(keys.key, keys.end))
+        {
+            self.remove(id);
+            self.ready.push_back(WatchResponse {
+                canceled: true,
+                cancel_reason: as_reason(denial),
+                ..self.response(id, 0)
+            });
+            return Some(0);
+        }
+        let Some(events) = watcher.read(&history, &blocks) else {
             self.cancel_compacted(id, history.compacted);
             return Some(0);
         };
@@ -224,11 +249,13 @@ impl WatchStream {
             return Some(0);
         }
         watcher.is_quiet = false;
+        // Some clients resume after the revision in the header, so it must not be ahead of the events.
+        let through = watcher.next - 1;
         let bytes = events.iter().map(Event::encoded_len).sum();
         if watcher.request.fragment && bytes > self.replica.options.max_request_bytes {
-            self.send_fragments(id, history.revision, events);
+            self.send_fragments(id, through, events);
         } else {
-            self.ready.push_back(WatchResponse { events, ..self.response(id, history.revision) });
+            self.ready.push_back(WatchResponse { events, ..self.response(id, through) });
         }
         Some(bytes)
     }
@@ -239,7 +266,8 @@ impl WatchStream {
             let length = event.encoded_len();
             if bytes > 0 && bytes + length > self.replica.options.max_request_bytes {
                 let full = std::mem::replace(&mut response, self.response(id, revision));
-                self.ready.push_back(WatchResponse { fragment: true, ..full });
+                let header = self.replica.header(event.kv.as_ref().map_or(0, |it| it.mod_revision - 1));
+                self.ready.push_back(WatchResponse { fragment: true, header, ..full });
                 bytes = 0;
             }
             bytes += length;
@@ -285,4 +313,9 @@ impl Drop for WatchStream {
         self.watchers.iter().for_each(|(id, it)| all.remove((self.number, *id), &it.request.key));
         all.close(self.number);
     }
+}
+
+/// Go's client compares the reason with the whole text of a gRPC error.
+fn as_reason(Refusal(code, text): Refusal) -> String {
+    format!("rpc error: code = {code:?} desc = {text}")
 }

@@ -127,6 +127,7 @@ macro_rules! enums {
     )*};
 }
 
+pub(crate) mod auth;
 pub(crate) mod cluster;
 pub(crate) mod json;
 pub(crate) mod kv;

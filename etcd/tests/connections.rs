@@ -141,3 +141,21 @@ async fn a_connection_has_tcp_keepalives() {
     };
     assert!(timer.starts_with("02:"), "{timer}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn any_authority_is_accepted() {
+    let members = Members::one().await;
+    members.at(0).lease("a", 1, 60).await;
+    let with_authority = |stream, field: &[u8]| {
+        let fields = [field, open(stream, "LeaseKeepAlive").split_at(9).1].concat();
+        [frame(HEADERS, END_HEADERS, stream, &fields), frame(DATA, END_STREAM, stream, &lease_message())]
+            .concat()
+    };
+    // As from Go's client 3.5.0, `#i` in Huffman's code, and as from gRPC's C core. The second request refers to the first one's field.
+    for field in
+        [&b"\x41\x14#initially=[a:1;b:2]"[..], b"\x41\x83\xff\xa3\x7f", b"\x40\x0a:authority\x09a:1%2Cb:2"]
+    {
+        let frames = [with_authority(1, field), with_authority(3, &[0x80 | 62])].concat();
+        assert_eq!(exchange(members.at(0), &frames, 3).await, [60]);
+    }
+}

@@ -5,10 +5,12 @@ use prost::Message as _;
 use serde::Deserialize as _;
 use serde::de::value::{BytesDeserializer, Error};
 use synod::{App as _, State as _};
-use synod_etcd::internal::log::{Announce, Change, Entry, Expire, Import, Lease, Sweep};
+use synod_etcd::internal::log::{
+    Announce, AuthChange, Change, Entry, Expire, Import, Lease, Reservation, Role, Sweep, Switch, User,
+};
 use synod_etcd::internal::{
-    CompactionRequest, Compare, DeleteRangeRequest, Json, KeyValue, LeaseGrantRequest, LeaseId, Member,
-    PutRequest, RangeRequest, RequestOp, TxnRequest,
+    CompactionRequest, Compare, DeleteRangeRequest, GrantRoleRequest, Json, KeyValue, LeaseGrantRequest,
+    LeaseId, Member, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use synod_etcd::{Command, Embed as _, Etcd};
 
@@ -42,9 +44,13 @@ fn log() -> Vec<Vec<u8>> {
         value: bytes("x"),
         lease: 0,
     };
-    let changes: [Change; 10] = [
-        Announce { cluster: 5, member: Some(Member { id: 1, name: "one".to_owned(), ..Member::default() }) }
-            .into(),
+    let changes: [Change; 15] = [
+        Announce {
+            cluster: 5,
+            member: Some(Member { id: 1, name: "one".to_owned(), ..Member::default() }),
+            short_revisions: true,
+        }
+        .into(),
         Import { versions: vec![imported], revision: 2, compacted: -1, ..Import::default() }.into(),
         LeaseGrantRequest { ttl: 5, id: 1 }.into(),
         LeaseGrantRequest { ttl: 5, id: 2 }.into(),
@@ -54,8 +60,17 @@ fn log() -> Vec<Vec<u8>> {
         Sweep { through: 4 }.into(),
         Expire { epoch: 0, leases: vec![Lease { id: 1, ttl: 5, granted: 3 }] }.into(),
         LeaseId { id: 3 }.into(),
+        Reservation { id: 9, peer_urls: vec!["http://a:1".to_owned()], is_learner: true, node: 0 }.into(),
+        AuthChange::from(User { name: "root".to_owned(), roles: vec!["root".to_owned()], ..User::default() })
+            .into(),
+        AuthChange::from(Role { name: "r".to_owned(), permissions: Vec::new() }).into(),
+        AuthChange::from(GrantRoleRequest { user: "root".to_owned(), role: "r".to_owned() }).into(),
+        AuthChange::from(Switch { is_enabled: true }).into(),
     ];
-    changes.into_iter().map(|change| Entry { change: Some(change), quota: 1 << 20 }.encode_to_vec()).collect()
+    changes
+        .into_iter()
+        .map(|change| Entry { change: Some(change), quota: 1 << 20, caller: None }.encode_to_vec())
+        .collect()
 }
 
 fn decode(command: &[u8]) -> Result<Command, Error> {
@@ -93,6 +108,11 @@ fn format_1_stays_readable() {
     apply(&mut applied, &commands);
     restored.restore(&mut &stored_snapshot[..]).unwrap();
     assert_eq!(snapshot(&applied), snapshot(&restored));
+    assert_eq!(
+        snapshot(&applied),
+        stored_snapshot,
+        "a state without accounts must stay readable for 2078c7b4"
+    );
     assert_eq!((restored.store().get(b"a"), restored.store().get(b"b")), (Some(&b"2"[..]), None));
 }
 

@@ -18,6 +18,7 @@ use synod_etcd::internal::{
 use synod_etcd::{Endpoint, ImportError, import};
 use tokio::net::TcpListener;
 
+use crate::auth::{log_in, password, protect};
 use crate::support::{Members, all_keys_from, assert_refused, pass, put};
 
 async fn listening(quota_bytes: u64) -> (Members, Endpoint) {
@@ -143,4 +144,43 @@ async fn an_import_finishes_although_leases_end_faster_than_it_can_read_them_all
     let listed: LeaseLeasesResponse = target.at(0).call("Lease/LeaseLeases", ()).await.unwrap();
     assert_eq!(Vec::from_iter(listed.leases.iter().map(|it| it.id)), Vec::from_iter(6..=20));
     assert_eq!(target.at(0).count().await, 15);
+}
+
+#[tokio::test]
+async fn an_import_names_the_quota_that_it_needs_before_it_begins() {
+    let ((source, from), (small, to)) = (listening(1 << 30).await, listening(1000).await);
+    for id in 1..5 {
+        source.at(0).lease("a", id, 600).await;
+    }
+    let error = import(&from, &to, Duration::ZERO).await.unwrap_err().to_string();
+    assert_eq!(small.at(0).count().await, 0);
+    let needed = error.split(' ').find_map(|it| it.parse().ok()).unwrap();
+    let (_large, to) = listening(needed).await;
+    import(&from, &to, Duration::ZERO).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_copy_of_a_protected_source_is_protected() {
+    let ((source, from), (target, to)) = (listening(1 << 30).await, listening(1 << 30).await);
+    source.at(0).put("secret", "").await;
+    protect(source.at(0)).await;
+    for from in [from.clone(), from.clone().with_user("app", "example")] {
+        let error = import(&from, &to, Duration::ZERO).await.unwrap_err().to_string();
+        assert!(error.contains("needs a user with the role root"), "{error}");
+    }
+    let imported = import(&from.with_user("root", "example"), &to, Duration::ZERO).await.unwrap();
+    assert_eq!(imported.users_without_password, ["app"]);
+    assert_refused(target.at(0).everything(0).await, "user name is empty");
+    assert_refused(
+        target.at(0).call::<Done>("Auth/Authenticate", password("app")).await,
+        "authentication failed",
+    );
+    log_in(target.at(0), "root")
+        .await
+        .call::<Done>("Auth/UserChangePassword", password("app"))
+        .await
+        .unwrap();
+    let app = log_in(target.at(0), "app").await;
+    app.put("a", "").await;
+    assert_refused(app.everything(0).await, "permission denied");
 }

@@ -192,7 +192,7 @@ async fn roles_limit_what_a_client_may_do() {
         writer.call::<Done>("Cluster/MemberRemove", MemberId { id: 1 }).await,
         "permission denied",
     );
-    assert_refused(members.at(0).call::<Done>("Auth/AuthEnable", ()).await, "no users or passwords");
+    assert_refused(writer.call::<Done>("Auth/AuthEnable", ()).await, "permission denied");
 }
 
 #[tokio::test(start_paused = true)]

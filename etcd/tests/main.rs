@@ -1,5 +1,6 @@
 //! The server as its clients see it. Most tests run three nodes in memory and in virtual time.
 
+mod auth;
 mod compat;
 mod connections;
 mod decoders;
@@ -9,6 +10,7 @@ mod keys;
 mod leases;
 mod lookups;
 mod members;
+mod operations;
 mod program;
 mod quirks;
 mod support;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synod::Protocol;
-use synod_etcd::internal::{MemberId, MemberListResponse};
+use synod_etcd::internal::{MemberAddRequest, MemberAddResponse, MemberId, MemberListResponse};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -40,4 +40,24 @@ async fn an_impossible_change_names_its_cause_before_etcdctl_gives_up() {
     let begun = Instant::now();
     assert_refused(remove(&members, leader, (leader + 2) % 5).await, "does not answer");
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_added_member_that_never_starts_costs_no_quorum() {
+    let members = Members::one().await;
+    let add = |url: &str, is_learner| {
+        members.at(0).call::<MemberAddResponse>(
+            "Cluster/MemberAdd",
+            MemberAddRequest { peer_urls: vec![url.to_owned()], is_learner },
+        )
+    };
+    let change = |method, id| members.at(0).call::<MemberListResponse>(method, MemberId { id });
+    for (is_learner, refusal) in [(false, "only promote a learner"), (true, "in sync with leader")] {
+        let id = add("http://typo:2380", is_learner).await.unwrap().new_member.unwrap().id;
+        members.at(0).put("a", "").await;
+        assert_refused(add("http://typo:2380/", false).await, "Peer URLs already exists");
+        assert_refused(change("Cluster/MemberPromote", id).await, refusal);
+        assert_eq!(change("Cluster/MemberRemove", id).await.unwrap().members.len(), 1);
+    }
+    assert_refused(add("typo", false).await, "URLs are invalid");
 }

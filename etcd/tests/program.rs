@@ -6,11 +6,25 @@ use std::process::Command;
 fn what_is_unsupported_or_unsafe_is_refused_with_its_cause() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::create_dir_all(directory.path().join("old/member")).unwrap();
+    let aliases = String::from_iter((1..40).map(|at| format!("a{at}: &{at} [*{0}, *{0}]\n", at - 1)));
+    for (name, text) in [
+        ("names", "peer-transport-security:\n  allowed-cn: [a]".to_owned()),
+        ("deep", "- ".repeat(1000)),
+        ("aliases", format!("a: &0 x\n{aliases}")),
+        ("variables", "ETCD_NAME=a".to_owned()),
+    ] {
+        std::fs::write(directory.path().join(name), text).unwrap();
+    }
     for (variable, arguments, cause) in [
-        ("ETCD_AUTH_TOKEN", "", "ETCD_AUTH_TOKEN is not supported"),
-        ("", "--cipher-suites x", "unexpected argument '--cipher-suites'"),
-        ("ETCD_LOG_LEVEL", "", "set RUST_LOG"),
-        ("", "--experimental-initial-corrupt-check=true", "always verifies its checksums"),
+        ("ETCD_AUTH_TOKEN", "", "expected simple or jwt"),
+        ("", "--cypher-suites x", "unexpected argument '--cypher-suites'"),
+        ("ETCD_LOG_LEVEL", "", "expected debug, info"),
+        ("ETCD_PEER_CRL_FILE", "", "revoked certificates would be admitted"),
+        ("", "-force-new-cluster", "synod-etcd recover"),
+        ("", "--config-file names", "--peer-cert-allowed-cn is not supported"),
+        ("", "--config-file deep", "levels deep"),
+        ("", "--config-file aliases", "expands to more"),
+        ("", "--config-file variables", "expected lines such as"),
         ("", "--election-timeout 100", "--election-timeout and --heartbeat-interval"),
         ("", "--data-dir old", "is a data directory of etcd"),
         ("", "--listen-client-urls http://0.0.0.0:0", "--allow-anonymous"),
@@ -19,7 +33,7 @@ fn what_is_unsupported_or_unsafe_is_refused_with_its_cause() {
         ("", "--listen-peer-urls https://127.0.0.1:0", "needs --peer-cert-file"),
         ("", "--initial-cluster other=http://127.0.0.1:0", "must list \"default\" once"),
         ("", "--auto-compaction-mode revision --auto-compaction-retention 1h", "a number of revisions"),
-        ("", "--max-request-bytes 99999999999", "between 1 KiB and 16 MiB"),
+        ("", "--max-request-bytes 99999999999", "between 1 KiB and 32 MiB"),
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_synod-etcd"));
         command.args(arguments.split_whitespace()).current_dir(&directory);
@@ -29,5 +43,13 @@ fn what_is_unsupported_or_unsafe_is_refused_with_its_cause() {
         let error = String::from_utf8(output.stderr).unwrap();
         assert!(!output.status.success() && error.contains(cause), "{arguments}: {error}");
     }
-    assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 1, "a refused start has created data");
+    assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 5, "a refused start has created data");
+}
+
+#[test]
+fn the_manual_has_the_table_of_flags() {
+    let table = synod_kit::output(Command::new(env!("CARGO_BIN_EXE_synod-etcd")).arg("flags")).unwrap();
+    let manual =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/etcd-flags.md")).unwrap();
+    assert!(manual.contains(&table), "copy the output of `synod-etcd flags` into docs/etcd-flags.md");
 }

@@ -43,6 +43,7 @@ pub(crate) struct Watch {
 impl Members {
     pub(crate) async fn start(count: usize, protocol: Protocol, change: impl FnOnce(&mut Options)) -> Self {
         let mut options = Options::default();
+        options.bcrypt_cost = 4;
         change(&mut options);
         let frame_bytes = options.frame_bytes();
         let build = move |storage| {

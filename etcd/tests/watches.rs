@@ -167,3 +167,44 @@ async fn a_member_that_takes_a_second_to_stop_does_not_claim_to_have_no_leader()
     assert_eq!(written.unwrap(), 3);
     assert_refused(watch.next().await, "etcdserver: server stopped");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_resumes_after_each_header_misses_nothing() {
+    let members = Members::start(1, synod::Protocol::Raft, |it| it.max_request_bytes = 50_000).await;
+    for _ in 0..100 {
+        members.at(0).put("a", &"x".repeat(10_000)).await;
+    }
+    for fragment in [false, true] {
+        let (mut next, mut got) = (2, Vec::new());
+        while next <= 101 {
+            let request = WatchCreateRequest { fragment, ..all_keys_from(next) };
+            let response = members.at(0).watch(request).await.next().await.unwrap();
+            got.extend(response.events.into_iter().map(|it| it.kv.unwrap().mod_revision));
+            next = response.header.unwrap().revision + 1;
+        }
+        assert_eq!(got, Vec::from_iter(2..=101));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn watchers_of_few_keys_find_them_in_a_long_backlog() {
+    let (members, mut random, mut changes) = (Members::one().await, crate::support::Random(1), Vec::new());
+    for _ in 0..130 {
+        let keys = Vec::from_iter((0..100).rev().map(|at| format!("{at:02}/{}", random.below(3))));
+        let success = keys.iter().map(|key| crate::support::put(key, "").into()).collect();
+        let txn = members.at(0).txn(synod_etcd::internal::TxnRequest { success, ..Default::default() }).await;
+        let revision = txn.unwrap().header.unwrap().revision;
+        changes.extend(keys.into_iter().map(|key| (revision, bytes(&key))));
+    }
+    for (key, end, start) in [("04/1", "", 2), ("03", "09", 2), ("97", "\0", 42), ("08/0", "", 83)] {
+        let request = WatchCreateRequest { key: bytes(key), range_end: bytes(end), ..all_keys_from(start) };
+        let mut expected = changes.clone();
+        expected.retain(|(at, it)| *at >= start && (it == key || it > key && (it < end || end == "\0")));
+        let (mut watch, mut got) = (members.at(0).watch(request).await, Vec::new());
+        while got.len() < expected.len() {
+            let events = watch.next().await.unwrap().events;
+            got.extend(events.into_iter().filter_map(|it| it.kv).map(|it| (it.mod_revision, it.key)));
+        }
+        assert_eq!(got, expected);
+    }
+}

@@ -9,6 +9,7 @@ use tonic::Status;
 
 use super::service::{Api, Messages};
 use crate::app::TimeToLive;
+use crate::store::Store;
 use crate::wire::kv::{Done, Empty};
 use crate::wire::lease::{
     LeaseGrantRequest, LeaseId, LeaseLeasesResponse, LeaseResponse, LeaseTimeToLiveRequest,
@@ -30,7 +31,7 @@ impl Api {
             id => id,
         };
         let ttl = request.ttl.max(MIN_TTL);
-        let outcome = self.replica.call(LeaseGrantRequest { ttl, id }).await?;
+        let outcome = self.call(LeaseGrantRequest { ttl, id }).await?;
         Ok(LeaseResponse {
             header: self.replica.header(outcome.revision),
             id,
@@ -40,7 +41,7 @@ impl Api {
     }
 
     pub(crate) async fn lease_revoke(self: Arc<Self>, request: LeaseId) -> Result<Done, Status> {
-        Ok(self.done(self.replica.call(request).await?.revision))
+        Ok(self.done(self.call(request).await?.revision))
     }
 
     /// Renews a lease for each request. The response has a TTL of zero if the lease doesn't exist.
@@ -62,7 +63,9 @@ impl Api {
     }
 
     pub(crate) async fn lease_leases(self: Arc<Self>, _: Empty) -> Result<LeaseLeasesResponse, Status> {
-        let listed = self.scan(Consistency::Linearizable, |state| {
+        let caller = Arc::clone(&self.caller);
+        let listed = self.scan(Consistency::Linearizable, move |state| {
+            state.accounts.rights(&caller)?;
             state.require_complete()?;
             Ok((state.leases.keys().map(|id| LeaseId { id: *id }).collect(), state.keys.history.revision))
         });
@@ -71,7 +74,17 @@ impl Api {
     }
 
     async fn ask(self: Arc<Self>, query: TimeToLive) -> Result<LeaseResponse, Status> {
+        if query.renew && self.replica.accounts.borrow().is_enabled {
+            let caller = Arc::clone(&self.caller);
+            let check = move |it: &Store| it.state.accounts.rights(&caller)?.lease(query.id, &it.state.keys);
+            self.replica.read(Consistency::Linearizable, check).await??;
+        }
         let response = self.replica.time_to_live(query).await?;
+        if !query.renew {
+            let accounts = self.replica.read_accounts(Consistency::Linearizable).await?;
+            let rights = accounts.rights(&self.caller)?;
+            response.keys.iter().try_for_each(|key| rights.read(key, &[]))?;
+        }
         let revision = response.header.as_ref().map_or(0, |it| it.revision);
         Ok(LeaseResponse { header: self.replica.header(revision), ..response })
     }

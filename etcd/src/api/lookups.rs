@@ -14,6 +14,7 @@ use crate::error::{Refusal, STOPPED, TOO_MANY_REQUESTS};
 use crate::replica::Replica;
 use crate::store::state::State;
 use crate::wire::kv::{Request, Response};
+use crate::wire::log::Caller;
 
 /// How many lookups may be in progress. The node has the same limit for its reads.
 const MAX_PENDING: usize = 1 << 14;
@@ -21,13 +22,15 @@ const MAX_PENDING: usize = 1 << 14;
 /// A response, and the revision that it reflects.
 pub(super) type Answer = (Option<Response>, i64);
 
+pub(super) type Lookup = (Request, Arc<Caller>);
+
 pub(super) struct Lookups {
     /// The lookups that wait for the next read. Invariant: unless the batch is empty, a task is about to take it.
-    batch: Mutex<Vec<(Request, Caller)>>,
+    batch: Mutex<Vec<(Lookup, Waiter)>>,
     pending: Arc<Semaphore>,
 }
 
-struct Caller {
+struct Waiter {
     reply: oneshot::Sender<Result<Answer, Status>>,
     _room: OwnedSemaphorePermit,
 }
@@ -41,7 +44,7 @@ impl Lookups {
     pub(super) fn read(
         self: &Arc<Self>,
         replica: &Arc<Replica>,
-        request: Request,
+        request: Lookup,
     ) -> Result<impl Future<Output = Result<Answer, Status>> + use<>, Refusal> {
         let room = Arc::clone(&self.pending).try_acquire_owned().map_err(|_| TOO_MANY_REQUESTS)?;
         let (reply, answer) = oneshot::channel();
@@ -50,7 +53,7 @@ impl Lookups {
             // Answer the batch in a task of its own, because this caller may be cancelled.
             tokio::spawn(Arc::clone(self).answer_batch(Arc::clone(replica)));
         }
-        batch.push((request, Caller { reply, _room: room }));
+        batch.push((request, Waiter { reply, _room: room }));
         Ok(answer.unwrap_or_else(|_| Err(STOPPED.into())))
     }
 
@@ -72,12 +75,12 @@ impl Lookups {
         }
     }
 
-    fn batch(&self) -> MutexGuard<'_, Vec<(Request, Caller)>> {
+    fn batch(&self) -> MutexGuard<'_, Vec<(Lookup, Waiter)>> {
         self.batch.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Runs any operation that changes nothing.
-pub(super) fn answer(state: &State, request: &Request) -> Result<Answer, Refusal> {
-    state.query(request).map(|it| (it.kind, state.keys.history.revision))
+pub(super) fn answer(state: &State, (request, caller): &Lookup) -> Result<Answer, Refusal> {
+    state.query(request, caller).map(|it| (it.kind, state.keys.history.revision))
 }

@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use synod::Consistency;
 use tonic::Status;
 
 use super::cluster::admin_failed;
-use super::service::{Api, ETCD_VERSION};
-use crate::error::{PERMISSION_DENIED, UNKNOWN_ENUM};
+use super::service::{Api, ETCD_VERSION, Messages};
+use crate::error::{PERMISSION_DENIED, TOO_MANY_REQUESTS, UNKNOWN_ENUM};
 use crate::leader::sweep;
 use crate::store::range::KeyRange;
 use crate::store::state::State;
 use crate::wire::cluster::{
     AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType, HashRequest, HashResponse,
-    StatusResponse,
+    HealthRequest, HealthResponse, Serving, SnapshotResponse, StatusResponse,
 };
 use crate::wire::kv::{Done, Empty};
 
@@ -34,7 +35,7 @@ impl Api {
             header: self.replica.header(state.keys.history.revision),
             version: ETCD_VERSION.to_owned(),
             db_size: size,
-            leader: node.leader.map_or(0, u64::from),
+            leader: node.leader.map_or(0, |it| state.reservations.member_id(it.get())),
             raft_index: node.commit_index.get(),
             term: node.term.get(),
             raft_applied_index: node.applied_index.get(),
@@ -47,6 +48,9 @@ impl Api {
     pub(crate) async fn alarm(self: Arc<Self>, request: AlarmRequest) -> Result<AlarmResponse, Status> {
         let known = AlarmAction::from_number(request.action).zip(AlarmType::from_number(request.alarm));
         let (known, state) = (known.ok_or(UNKNOWN_ENUM)?, self.state(Consistency::Linearizable).await?);
+        if known.0 != AlarmAction::Get {
+            state.accounts.rights(&self.caller)?.root()?;
+        }
         let changed = AlarmMember { member: request.member, alarm: request.alarm };
         let alarms = match known {
             (AlarmAction::Get, AlarmType::None | AlarmType::NoSpace) => self.alarms(&state),
@@ -61,7 +65,7 @@ impl Api {
             (AlarmAction::Deactivate, AlarmType::NoSpace) if !state.alarms.contains_key(&request.member) => {
                 Vec::new()
             }
-            (_, AlarmType::NoSpace) => self.replica.call(request).await.map(|_| vec![changed])?,
+            (_, AlarmType::NoSpace) => self.call(request).await.map(|_| vec![changed])?,
             (_, AlarmType::None | AlarmType::Corrupt) => Vec::new(),
         };
         Ok(AlarmResponse { header: self.replica.header(state.keys.history.revision), alarms })
@@ -77,14 +81,16 @@ impl Api {
 
     /// There is no file to defragment. This frees what is compacted, in memory and then on this member's disk.
     pub(crate) async fn defragment(self: Arc<Self>, _: Empty) -> Result<Done, Status> {
+        self.require_root().await?;
         let revision = self.state(self.replica.local().await).await?.keys.history.revision;
         sweep(&self.replica, revision).await?;
-        self.replica.admin.snapshot(self.replica.member_id).await.map_err(admin_failed)?;
+        self.replica.admin.snapshot(self.replica.node_id).await.map_err(admin_failed)?;
         Ok(self.done(revision))
     }
 
     /// Members with the same compacted revision have the same hash for a revision, however far they have swept. It differs from etcd's.
     pub(crate) async fn hash(self: Arc<Self>, request: HashRequest) -> Result<HashResponse, Status> {
+        self.require_root().await?;
         let hashed = self.scan(self.replica.local().await, move |State { keys, .. }| {
             let (last, compacted) = (keys.history.resolve(request.revision)?, keys.history.compacted);
             let changes =
@@ -97,22 +103,69 @@ impl Api {
         Ok(HashResponse { header: self.replica.header(revision), hash, compact_revision })
     }
 
-    /// Why `/health` fails, if it does.
-    pub(crate) async fn check_health(&self, consistency: Consistency) -> Result<(), String> {
-        let state = self.state(consistency).await.map_err(|it| it.message().to_owned())?;
-        state.require_complete().map_err(|it| it.1)?;
-        if self.alarms(&state).is_empty() { Ok(()) } else { Err("ALARM NOSPACE".to_owned()) }
+    /// Sends this member's state. As in etcd, that works without a quorum.
+    pub(crate) fn snapshot(self: Arc<Self>, _: Messages<Empty>) -> Messages<SnapshotResponse> {
+        let chunks = async move {
+            let state = self.state(self.replica.freshest().await).await?;
+            state.require_complete()?;
+            state.accounts.rights(&self.caller)?.root()?;
+            let turn = Arc::clone(&self.snapshots).try_acquire_owned().or(Err(TOO_MANY_REQUESTS))?;
+            Ok::<_, Status>(crate::backup::send(state, turn))
+        };
+        stream::once(chunks).try_flatten().map_ok(|blob| SnapshotResponse { blob }).boxed()
     }
 
-    async fn state(&self, consistency: Consistency) -> Result<State, Status> {
+    /// As in etcd, gRPC's health doesn't depend on a quorum, so that it can serve as a liveness probe.
+    pub(crate) async fn grpc_health(
+        self: Arc<Self>,
+        request: HealthRequest,
+    ) -> Result<HealthResponse, Status> {
+        match request.service.is_empty() {
+            true => Ok(HealthResponse { status: Serving::Yes as i32 }),
+            false => Err(Status::not_found("unknown service")),
+        }
+    }
+
+    pub(crate) fn watch_grpc_health(
+        self: Arc<Self>,
+        requests: Messages<HealthRequest>,
+    ) -> Messages<HealthResponse> {
+        let status =
+            |it: HealthRequest| if it.service.is_empty() { Serving::Yes } else { Serving::NoSuchService };
+        requests
+            .take(1)
+            .map_ok(move |it| HealthResponse { status: status(it) as i32 })
+            .chain(stream::pending())
+            .boxed()
+    }
+
+    /// Why `/health` fails, if it does.
+    pub(crate) async fn check_health(
+        &self,
+        consistency: Consistency,
+        with_alarms: bool,
+    ) -> Result<(), String> {
+        if consistency != Consistency::Stale && self.replica.status.borrow().leader.is_none() {
+            return Err("RAFT NO LEADER".to_owned());
+        }
+        let state = self.state(consistency).await.map_err(|it| format!("RANGE ERROR:{}", it.message()))?;
+        state.require_complete().map_err(|it| it.1)?;
+        if !with_alarms || self.alarms(&state).is_empty() { Ok(()) } else { Err("ALARM NOSPACE".to_owned()) }
+    }
+
+    pub(crate) async fn state(&self, consistency: Consistency) -> Result<State, Status> {
         self.replica.read(consistency, |it| it.state.clone()).await
     }
 
-    /// The active alarms: those that an operator has raised, and this member's own while the state exceeds its quota.
+    /// The active alarms: those that an operator has raised, and this member's own while the state exceeds its quota or the disks are full.
     fn alarms(&self, state: &State) -> Vec<AlarmMember> {
         let own = self.replica.member_id;
-        let is_full = state.bytes() >= self.replica.options.quota_bytes && !state.alarms.contains_key(&own);
-        let members = state.alarms.keys().copied().chain(is_full.then_some(own));
+        let is_full = state.bytes() >= self.replica.options.quota_bytes || self.replica.lacks_space();
+        let members = state
+            .alarms
+            .keys()
+            .copied()
+            .chain(Some(own).filter(|it| is_full && !state.alarms.contains_key(it)));
         members.map(|member| AlarmMember { member, alarm: AlarmType::NoSpace as i32 }).collect()
     }
 }

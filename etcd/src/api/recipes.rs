@@ -156,6 +156,7 @@ impl Api {
         let create = WatchCreateRequest { key, range_end, start_revision, ..WatchCreateRequest::default() };
         let revisions = self.watch(stream::iter([Ok(create.into())]).boxed()).and_then(async |it| match it {
             _ if it.compact_revision != 0 => Err(crate::error::COMPACTED.into()),
+            _ if it.cancel_reason.starts_with("rpc error") => Err(crate::error::PERMISSION_DENIED.into()),
             _ if it.canceled => Err(Status::resource_exhausted(it.cancel_reason)),
             _ => Ok(stream::iter(it.events.into_iter().filter_map(|event| Some(Ok(event.kv?.mod_revision))))),
         });

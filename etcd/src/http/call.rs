@@ -11,19 +11,23 @@ use hyper::body::Incoming;
 use prost::Message;
 use synod::Role;
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Code, Status};
 
+use super::listing::Listing;
+use super::traffic::Counted;
 use super::{gateway, grpc};
+use crate::api::outbox::LARGE_BYTES;
 use crate::api::service::{Api, Health, Messages};
 use crate::error::{NO_LEADER, PERMISSION_DENIED, STOPPED};
 use crate::wire::json::Json;
+use crate::wire::kv::ResponseOp;
 
 /// How long a client may take to send the only message of a request.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a refusal waits for the end of a JSON request. A stream may never end.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) type Responding = BoxFuture<'static, Response>;
+pub(crate) type Responding = BoxFuture<'static, Response>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Encoding {
@@ -35,30 +39,62 @@ pub(super) struct Call {
     pub(super) api: Arc<Api>,
     pub(super) encoding: Encoding,
     pub(super) role: Role,
+    pub(super) counted: Counted,
     /// The client prefers an error, and another member, to a member that is cut off.
     pub(super) requires_leader: bool,
     pub(super) body: Incoming,
 }
 
 impl Call {
-    pub(super) fn unary<Q, R, F>(self, role: Role, method: fn(Arc<Api>, Q) -> F) -> Responding
+    pub(super) fn unary<Q, R, F>(self, method: fn(Arc<Api>, Q) -> F) -> Responding
     where
         Q: Message + Json + Default + 'static,
         R: Message + Json + 'static,
         F: Future<Output = Result<R, Status>> + Send + 'static,
     {
-        if let Some(error) = self.refusal(role) {
-            return self.refuse(error);
-        }
-        let Self { api, encoding, body, .. } = self;
+        let encoding = self.encoding;
+        self.run(method, move |response| encoding.respond_once(&response))
+    }
+
+    /// Like [`unary`](Self::unary), for a response that may have many keys.
+    pub(super) fn listing<Q, R, F>(self, method: fn(Arc<Api>, Q) -> F) -> Responding
+    where
+        Q: Message + Json + Default + 'static,
+        R: Message + Json + Into<ResponseOp> + 'static,
+        F: Future<Output = Result<R, Status>> + Send + 'static,
+    {
+        let (api, encoding) = (Arc::clone(&self.api), self.encoding);
+        self.run(method, move |response| match (response.encoded_len(), encoding) {
+            (..LARGE_BYTES, _) => encoding.respond_once(&response),
+            (_, Encoding::Json) => {
+                Ok(gateway::respond_in_chunks(Listing::json(response.into()).send(&api.outbox)))
+            }
+            (length, Encoding::Grpc) => {
+                let mut prefix = Vec::new();
+                grpc::put_prefix(&mut prefix, length)?;
+                Ok(grpc::respond_in_chunks(Listing::protobuf(prefix, response.into()).send(&api.outbox)))
+            }
+        })
+    }
+
+    fn run<Q, R: 'static, F>(
+        self,
+        method: fn(Arc<Api>, Q) -> F,
+        encode: impl FnOnce(R) -> Result<Response, Status> + Send + 'static,
+    ) -> Responding
+    where
+        Q: Message + Json + Default + 'static,
+        F: Future<Output = Result<R, Status>> + Send + 'static,
+    {
+        let Self { api, encoding, body, mut counted, .. } = self;
         let arrived = match encoding {
             Encoding::Grpc => grpc::arrived_request(body, api.replica.options.message_bytes()),
             Encoding::Json => Err(Body::new(body)),
         };
-        let respond = move |response| match (response, encoding) {
-            (Ok(response), Encoding::Grpc) => grpc::respond_once(&response),
-            (Ok(response), Encoding::Json) => gateway::respond_once(&response),
-            (Err(error), _) => encoding.refuse(error),
+        let respond = move |response: Result<R, Status>| {
+            let response = response.and_then(encode);
+            counted.set(response.as_ref().map_or_else(Status::code, |_| Code::Ok));
+            response.unwrap_or_else(|error| encoding.refuse(error))
         };
         match arrived {
             Ok(request) => Box::pin(method(api, request).map(respond)),
@@ -69,21 +105,16 @@ impl Call {
         }
     }
 
-    pub(super) fn streaming<Q, R>(
-        self,
-        role: Role,
-        method: fn(Arc<Api>, Messages<Q>) -> Messages<R>,
-    ) -> Responding
+    pub(super) fn streaming<Q, R>(self, method: fn(Arc<Api>, Messages<Q>) -> Messages<R>) -> Responding
     where
         Q: Message + Json + Default + 'static,
         R: Message + Json + 'static,
     {
-        if let Some(error) = self.refusal(role) {
-            return self.refuse(error);
-        }
-        let Self { api, encoding, requires_leader, body, .. } = self;
+        let Self { api, encoding, requires_leader, body, mut counted, .. } = self;
         let requests = encoding.requests(&api, Body::new(body));
         let responses = while_healthy(&api, requires_leader, method(Arc::clone(&api), requests));
+        counted.set(Code::Ok);
+        let responses = responses.inspect_err(move |error| counted.set(error.code()));
         Box::pin(std::future::ready(match encoding {
             Encoding::Grpc => grpc::respond(responses),
             Encoding::Json => gateway::respond(responses),
@@ -92,7 +123,8 @@ impl Call {
 
     /// Sends an error. For JSON, it first reads the rest of the request: over HTTP/2, an earlier response resets the stream, and curl 7.88 then
     /// shows the reset instead of the response.
-    pub(super) fn refuse(self, error: Status) -> Responding {
+    pub(super) fn refuse(mut self, error: Status) -> Responding {
+        self.counted.set(error.code());
         Box::pin(async move {
             if self.encoding == Encoding::Json {
                 // The refusal is the answer, whether or not the rest arrives.
@@ -103,7 +135,7 @@ impl Call {
         })
     }
 
-    fn refusal(&self, role: Role) -> Option<Status> {
+    pub(super) fn refusal(&self, role: Role) -> Option<Status> {
         if self.role < role {
             return Some(PERMISSION_DENIED.into());
         }
@@ -112,6 +144,13 @@ impl Call {
 }
 
 impl Encoding {
+    fn respond_once(self, response: &(impl Message + Json)) -> Result<Response, Status> {
+        match self {
+            Self::Grpc => grpc::respond_once(response),
+            Self::Json => Ok(gateway::respond_once(response)),
+        }
+    }
+
     fn requests<Q: Message + Json + Default + 'static>(self, api: &Api, body: Body) -> Messages<Q> {
         let max_bytes = api.replica.options.message_bytes();
         match self {

@@ -13,9 +13,12 @@ use std::task::{Context, Poll, ready};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
+use metrics::{Counter, counter};
 use synod::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 use tokio::task::unconstrained;
+
+use super::authority::Filter;
 
 /// The size of the write buffer. A full buffer is written at once, with the same backpressure as the socket.
 const BUFFER_BYTES: usize = 32 << 10;
@@ -27,6 +30,9 @@ pub(super) struct Socket(Arc<Mutex<Shared>>);
 struct Shared {
     stream: BufWriter<Box<dyn Stream>>,
     owes_flush: bool,
+    filter: Filter,
+    received: Counter,
+    sent: Counter,
 }
 
 /// Passes hyper's requests to [`drive`].
@@ -39,7 +45,13 @@ pub(super) async fn drive<C: Future<Output = io::Result<()>>>(
     start: impl FnOnce(Socket, Executor) -> C,
 ) -> io::Result<()> {
     let stream = BufWriter::with_capacity(BUFFER_BYTES, stream);
-    let socket = Socket(Arc::new(Mutex::new(Shared { stream, owes_flush: false })));
+    let socket = Socket(Arc::new(Mutex::new(Shared {
+        stream,
+        owes_flush: false,
+        filter: Filter::default(),
+        received: counter!("etcd_network_client_grpc_received_bytes_total"),
+        sent: counter!("etcd_network_client_grpc_sent_bytes_total"),
+    })));
     let (executor, accepted) = mpsc::channel();
     let mut connection = pin!(start(socket.clone(), Executor(executor)));
     let mut requests = FuturesUnordered::new();
@@ -83,7 +95,12 @@ impl Socket {
 
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.lock().stream).poll_read(cx, buf)
+        let (mut shared, before) = (self.lock(), buf.filled().len());
+        ready!(Pin::new(&mut shared.stream).poll_read(cx, buf))?;
+        let new = buf.filled_mut().get_mut(before..).unwrap_or_default();
+        shared.received.increment(new.len() as u64);
+        shared.filter.rewrite(new);
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -91,7 +108,9 @@ impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let mut shared = self.lock();
         shared.owes_flush = true;
-        Pin::new(&mut shared.stream).poll_write(cx, buf)
+        let written = ready!(Pin::new(&mut shared.stream).poll_write(cx, buf))?;
+        shared.sent.increment(written as u64);
+        Poll::Ready(Ok(written))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

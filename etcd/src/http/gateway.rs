@@ -6,12 +6,12 @@ use axum::Json as JsonBody;
 use axum::body::{Body, BodyDataStream};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt as _, stream};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
-use crate::error::REQUEST_TOO_LARGE;
+use crate::error::{REQUEST_TOO_LARGE, Refusal};
 use crate::wire::json::Json;
 
 /// Splits a body into top-level objects, and looks at each byte only once.
@@ -50,6 +50,13 @@ pub(super) fn respond_once(response: &impl Json) -> Response {
     JsonBody(response.to_json(&[])).into_response()
 }
 
+pub(super) fn respond_in_chunks(
+    chunks: impl Iterator<Item = Result<Bytes, Refusal>> + Send + 'static,
+) -> Response {
+    let body = Body::from_stream(stream::iter(chunks.map(|it| it.map_err(Status::from))));
+    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+}
+
 pub(super) fn respond<R: Json>(
     responses: impl Stream<Item = Result<R, Status>> + Send + 'static,
 ) -> Response {
@@ -79,6 +86,7 @@ fn stream_error(error: &Status) -> Value {
 fn http_status(code: Code) -> StatusCode {
     match code {
         Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
         Code::PermissionDenied => StatusCode::FORBIDDEN,
         Code::NotFound => StatusCode::NOT_FOUND,
         Code::Aborted => StatusCode::CONFLICT,

@@ -15,6 +15,8 @@ use prost::Message;
 use tonic::codec::{BufferSettings, DecodeBuf, Decoder, EncodeBody, EncodeBuf, Encoder, Streaming};
 use tonic::{Code, Status};
 
+use crate::error::Refusal;
+
 pub(crate) const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
 
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -104,18 +106,29 @@ pub(super) fn respond<R: Message + 'static>(
     response(Body::new(EncodeBody::new_server(Protobuf::new(), responses, None, Default::default(), None)))
 }
 
-pub(super) fn respond_once(message: &impl Message) -> Response {
+pub(super) fn respond_once(message: &impl Message) -> Result<Response, Status> {
     let length = message.encoded_len();
-    let Ok(prefix) = u32::try_from(length) else {
-        return Status::resource_exhausted("grpc: the response is longer than 4 GiB").into_http();
-    };
     let mut data = Vec::with_capacity(PREFIX_BYTES + length);
+    put_prefix(&mut data, length)?;
+    message.encode(&mut data).map_err(|error| Status::internal(error.to_string()))?;
+    Ok(respond_in_chunks(std::iter::once(Ok(data.into()))))
+}
+
+pub(super) fn put_prefix(data: &mut Vec<u8>, length: usize) -> Result<(), Status> {
     data.put_u8(0);
-    data.put_u32(prefix);
-    match message.encode(&mut data) {
-        Ok(()) => response(Body::new(OneMessage { data: Some(data.into()), owes_status: true })),
-        Err(error) => Status::internal(error.to_string()).into_http(),
-    }
+    data.put_u32(
+        length
+            .try_into()
+            .map_err(|_| Status::resource_exhausted("grpc: the response is longer than 4 GiB"))?,
+    );
+    Ok(())
+}
+
+/// The chunks are one message with its prefix.
+pub(super) fn respond_in_chunks(
+    chunks: impl Iterator<Item = Result<Bytes, Refusal>> + Unpin + Send + 'static,
+) -> Response {
+    response(Body::new(OneMessage(Some(chunks))))
 }
 
 fn response(body: Body) -> Response {
@@ -130,13 +143,10 @@ fn one_header(name: HeaderName, value: HeaderValue) -> HeaderMap {
     headers
 }
 
-/// A message, and then the status OK.
-struct OneMessage {
-    data: Option<Bytes>,
-    owes_status: bool,
-}
+/// The chunks of a message, and then the status.
+struct OneMessage<C>(Option<C>);
 
-impl hyper::body::Body for OneMessage {
+impl<C: Iterator<Item = Result<Bytes, Refusal>> + Unpin> hyper::body::Body for OneMessage<C> {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -144,8 +154,13 @@ impl hyper::body::Body for OneMessage {
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let status = || Frame::trailers(one_header(STATUS, const { HeaderValue::from_static("0") }));
-        let data = self.data.take().map(Frame::data);
-        Poll::Ready(data.or_else(|| std::mem::take(&mut self.owes_status).then(status)).map(Ok))
+        let trailers = match self.0.as_mut().map(Iterator::next) {
+            None => return Poll::Ready(None),
+            Some(Some(Ok(chunk))) => return Poll::Ready(Some(Ok(Frame::data(chunk)))),
+            Some(Some(Err(refusal))) => Status::from(refusal).into_http::<()>().into_parts().0.headers,
+            Some(None) => one_header(STATUS, const { HeaderValue::from_static("0") }),
+        };
+        self.0 = None;
+        Poll::Ready(Some(Ok(Frame::trailers(trailers))))
     }
 }

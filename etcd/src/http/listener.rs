@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::FutureExt as _;
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -17,9 +19,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
+use super::call::Responding;
 use super::connection::{Executor, drive};
-use super::routes::Routes;
-use crate::api::service::Health;
 
 /// A connection must make its first request within this time, and over HTTP/1 each later one too.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -35,23 +36,36 @@ const CONNECTION_WINDOW: u32 = 128 * STREAM_WINDOW;
 /// How often the TLS files are checked without a handshake.
 const TLS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Returns once the node has stopped.
-pub(crate) async fn serve(routes: &Routes, listener: TcpListener, tls: Option<Tls>) {
-    let (shutdown, mut connections, mut health) =
-        (GracefulShutdown::new(), JoinSet::new(), routes.api.health.subscribe());
+/// What a port serves.
+pub(crate) trait Port: Send + Sync {
+    /// The same for a client whose certificate has this name.
+    fn for_client(&self, name: &str) -> Arc<dyn Port>;
+
+    fn respond(&self, request: Request<Incoming>, role: Role) -> Responding;
+}
+
+/// Returns soon after `stopped`.
+pub(crate) async fn serve(
+    port: Arc<dyn Port>,
+    (listener, tls): (TcpListener, Option<Tls>),
+    max_connections: usize,
+    stopped: impl Future,
+) {
+    let (shutdown, mut connections, mut stopped) =
+        (GracefulShutdown::new(), JoinSet::new(), std::pin::pin!(stopped));
     let _monitor: JoinSet<()> = tls.clone().map(monitor).into_iter().collect();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
-            _ = health.wait_for(|it| *it == Health::Stopped) => break,
+            _ = &mut stopped => break,
         };
         while connections.try_join_next().is_some() {}
         match accepted {
-            Ok(_) if connections.len() >= routes.api.replica.options.max_connections => {
+            Ok(_) if connections.len() >= max_connections => {
                 metrics::counter!("synod_refusals_total", "reason" => "etcd_connections").increment(1);
             }
             Ok((socket, client)) => {
-                let served = connection(routes.clone(), socket, tls.clone(), shutdown.watcher());
+                let served = connection(Arc::clone(&port), socket, tls.clone(), shutdown.watcher());
                 connections.spawn(served.map(move |result| match result {
                     Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                         tracing::warn!(%client, "refused a client: {error}");
@@ -73,7 +87,7 @@ pub(crate) async fn serve(routes: &Routes, listener: TcpListener, tls: Option<Tl
 }
 
 async fn connection(
-    routes: Routes,
+    port: Arc<dyn Port>,
     socket: TcpStream,
     tls: Option<Tls>,
     shutdown: Watcher,
@@ -81,13 +95,15 @@ async fn connection(
     socket.set_nodelay(true)?;
     // Use TCP keep-alive. HTTP/1 has no pings, so a quiet watch would otherwise keep the connection of a vanished client for ever.
     SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(SILENCE))?;
-    let (stream, role) = timeout(SILENCE, handshake(socket, tls)).await??;
-    requests(routes, stream, role, shutdown).await
+    // A client without TLS has every role.
+    let Some(tls) = tls else { return requests(port, Box::new(socket), Role::Admin, shutdown).await };
+    let (stream, client) = timeout(SILENCE, tls.accept(Box::new(socket))).await??;
+    requests(port.for_client(client.name()), stream, client.role(), shutdown).await
 }
 
 /// Serves one connection until it ends.
 pub(crate) async fn requests(
-    routes: Routes,
+    port: Arc<dyn Port>,
     stream: Box<dyn Stream>,
     role: Role,
     shutdown: Watcher,
@@ -96,7 +112,7 @@ pub(crate) async fn requests(
     let spoken = Arc::clone(&has_spoken);
     let service = service_fn(move |request| {
         spoken.store(true, Ordering::Relaxed);
-        routes.respond(request, role).map(Ok::<_, Infallible>)
+        port.respond(request, role).map(Ok::<_, Infallible>)
     });
     let served = drive(stream, |socket, executor| async move {
         let http = settings(executor);
@@ -151,11 +167,4 @@ async fn monitor(tls: Tls) {
         reason = failure.unwrap_or(reason);
         sleep(TLS_CHECK_INTERVAL).await;
     }
-}
-
-/// Runs the TLS handshake, if there is TLS, and returns the client's role. A client without TLS may do everything.
-async fn handshake(socket: TcpStream, tls: Option<Tls>) -> io::Result<(Box<dyn Stream>, Role)> {
-    let Some(tls) = tls else { return Ok((Box::new(socket), Role::Admin)) };
-    let (stream, credentials) = tls.accept(Box::new(socket)).await?;
-    Ok((stream, credentials.role()))
 }

@@ -1,165 +1,123 @@
-//! Which path leads to which method, and which role that needs.
+//! Finds the method and the caller of a request on the client port.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use axum::http::{HeaderName, Method, Request, StatusCode, header};
-use axum::response::IntoResponse as _;
-use axum::{Json, Router};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, header};
 use hyper::body::Incoming;
-use hyper::service::Service as _;
-use hyper_util::service::TowerToHyperService;
-use serde_json::json;
-use synod::Consistency;
-use synod::Role::{self, Admin, Client, ReadOnly};
+use synod::Role;
 use tonic::Status;
 
 use super::call::{Call, Encoding, Responding};
-use crate::api::service::{Api, ETCD_VERSION};
-use crate::wire::cluster::HashResponse;
+use super::listener::Port;
+use super::methods::{METHODS, Method};
+use super::probes::Probes;
+use super::traffic::Traffic;
+use crate::api::service::Api;
+use crate::wire::log::Caller;
 
 const REQUIRES_LEADER: HeaderName = HeaderName::from_static("hasleader");
 const JSON_REQUIRES_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader");
+const TOKEN: HeaderName = HeaderName::from_static("token");
+const JSON_TOKEN: HeaderName = HeaderName::from_static("grpc-metadata-token");
 const COMPRESSION: HeaderName = HeaderName::from_static("grpc-encoding");
-
-const NO_AUTH: &str = "synod-etcd has no users or passwords; use client certificates";
-const NO_SNAPSHOT: &str = "synod-etcd has no etcd snapshots; use `synodctl backup` on the peer port";
-const NO_MEMBER_ADD: &str = "synod-etcd needs no `member add` or `member update`; start the node with its URLs and `--initial-cluster-state existing`";
 
 /// Everything on the client port.
 #[derive(Clone)]
 pub(crate) struct Routes {
     pub(crate) api: Arc<Api>,
-    /// The routes of [`synod::http`].
-    pub(crate) node: Router,
+    probes: Probes,
+    /// By the path of gRPC, and by that of the gateway after `/v3/`.
+    methods: Arc<HashMap<String, (&'static Method, Arc<Traffic>)>>,
+    unknown: Arc<Traffic>,
 }
 
 impl Routes {
-    pub(super) fn respond(&self, request: Request<Incoming>, role: Role) -> Responding {
-        let is_grpc = request
-            .headers()
+    pub(crate) fn new(api: Arc<Api>, probes: Probes) -> Self {
+        let mut methods = HashMap::new();
+        for method in METHODS {
+            let traffic =
+                Traffic::new(method.service, method.name, method.kind(), api.replica.options.times_calls);
+            let json = method.json_paths.iter().filter(|_| api.replica.options.has_gateway);
+            let paths = json.map(ToString::to_string).chain([format!("/{}/{}", method.service, method.name)]);
+            methods.extend(paths.map(|path| (path, (method, Arc::clone(&traffic)))));
+        }
+        probes.attach(&api);
+        Self {
+            api,
+            probes,
+            methods: Arc::new(methods),
+            unknown: Traffic::new("unknown", "unknown", "unary", false),
+        }
+    }
+}
+
+impl Port for Routes {
+    fn for_client(&self, name: &str) -> Arc<dyn Port> {
+        let name = if self.api.replica.options.certificates_name_users { name } else { "" };
+        Arc::new(Self {
+            api: self.api.for_caller(Caller { name: name.to_owned(), ..Caller::default() }),
+            ..self.clone()
+        })
+    }
+
+    fn respond(&self, request: Request<Incoming>, role: Role) -> Responding {
+        if request.method() != axum::http::Method::POST {
+            return self.probes.respond(request, role);
+        }
+        let (mut head, body) = request.into_parts();
+        let is_grpc = head
+            .headers
             .get(header::CONTENT_TYPE)
             .is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
-        if request.method() != Method::POST {
-            return Box::pin(self.clone().monitoring(request));
-        }
-        let (head, body) = request.into_parts();
-        let leader_header = if is_grpc { REQUIRES_LEADER } else { JSON_REQUIRES_LEADER };
+        let (path, leader_header) =
+            (head.uri.path(), if is_grpc { REQUIRES_LEADER } else { JSON_REQUIRES_LEADER });
+        let json_path = || {
+            ["/v3/", "/v3beta/"]
+                .into_iter()
+                .find_map(|prefix| path.strip_prefix(prefix).filter(|it| !it.starts_with('/')))
+        };
+        let found = self.methods.get(if is_grpc { path } else { json_path().unwrap_or_default() });
         let call = Call {
             api: Arc::clone(&self.api),
             encoding: if is_grpc { Encoding::Grpc } else { Encoding::Json },
             role,
+            counted: found.map_or(&self.unknown, |(_, traffic)| traffic).start(),
             requires_leader: head.headers.get(leader_header).is_some_and(|it| it == "true"),
             body,
         };
-        // Refuse web pages. A browser lends its network position and its certificate to every page, and sends `Origin` with every POST.
-        if head.headers.contains_key(header::ORIGIN) {
-            return call
-                .refuse(Status::permission_denied("synod-etcd: requests from web pages are not allowed"));
-        }
-        if head.headers.get(COMPRESSION).is_some_and(|it| it != "identity") {
-            return call.refuse(Status::unimplemented("synod-etcd takes no compressed requests"));
-        }
-        let path = head.uri.path();
-        let json_path = || ["/v3/", "/v3beta/"].into_iter().find_map(|prefix| path.strip_prefix(prefix));
-        route(if is_grpc { path } else { json_path().unwrap_or_default() }, call)
-    }
-
-    async fn monitoring(self, request: Request<Incoming>) -> axum::response::Response {
-        match request.uri().path() {
-            "/version" => Json(json!({ "etcdserver": ETCD_VERSION, "etcdcluster": "3.5.0" })).into_response(),
-            "/health" => {
-                let is_local =
-                    request.uri().query().is_some_and(|it| it.split('&').any(|it| it == "serializable=true"));
-                match self
-                    .api
-                    .check_health(if is_local { Consistency::Stale } else { Consistency::Linearizable })
-                    .await
-                {
-                    Ok(()) => Json(json!({ "health": "true", "reason": "" })).into_response(),
-                    Err(reason) => (
-                        StatusCode::SERVICE_UNAVAILABLE,
-                        Json(json!({ "health": "false", "reason": reason })),
-                    )
-                        .into_response(),
-                }
+        let method = match found {
+            Some((method, _)) => *method,
+            None if is_grpc => {
+                return call.refuse(Status::unimplemented("synod-etcd doesn't have this method"));
             }
-            path if path.starts_with("/v3") => (StatusCode::METHOD_NOT_ALLOWED, "use POST\n").into_response(),
-            _ => TowerToHyperService::new(self.node).call(request).await.into_response(),
+            None => return call.refuse(Status::not_found("Not Found")),
+        };
+        if let Some(error) = refusal(&head.headers).or_else(|| call.refusal(method.role)) {
+            return call.refuse(error);
+        }
+        let token = head.headers.remove(if is_grpc { TOKEN } else { JSON_TOKEN });
+        match token.or_else(|| head.headers.remove(header::AUTHORIZATION)).filter(|it| !it.is_empty()) {
+            Some(token) => Box::pin(run_with_token(method, call, token)),
+            None => (method.run)(call),
         }
     }
 }
 
-/// `path` is that of gRPC, or that of the gateway after `/v3/`.
-fn route(path: &str, call: Call) -> Responding {
-    match path {
-        "/etcdserverpb.KV/Range" | "kv/range" => call.unary(ReadOnly, Api::range),
-        "/etcdserverpb.KV/Put" | "kv/put" => call.unary(Client, Api::put),
-        "/etcdserverpb.KV/DeleteRange" | "kv/deleterange" => call.unary(Client, Api::delete_range),
-        "/etcdserverpb.KV/Txn" | "kv/txn" => call.unary(Client, Api::txn),
-        "/etcdserverpb.KV/Compact" | "kv/compaction" => call.unary(Client, Api::compact),
-        "/etcdserverpb.Watch/Watch" | "watch" => call.streaming(ReadOnly, Api::watch),
-        "/etcdserverpb.Lease/LeaseGrant" | "lease/grant" => call.unary(Client, Api::lease_grant),
-        "/etcdserverpb.Lease/LeaseRevoke" | "lease/revoke" | "kv/lease/revoke" => {
-            call.unary(Client, Api::lease_revoke)
-        }
-        "/etcdserverpb.Lease/LeaseKeepAlive" | "lease/keepalive" => {
-            call.streaming(Client, Api::lease_keep_alive)
-        }
-        "/etcdserverpb.Lease/LeaseTimeToLive" | "lease/timetolive" | "kv/lease/timetolive" => {
-            call.unary(ReadOnly, Api::lease_time_to_live)
-        }
-        "/etcdserverpb.Lease/LeaseLeases" | "lease/leases" | "kv/lease/leases" => {
-            call.unary(ReadOnly, Api::lease_leases)
-        }
-        "/v3lockpb.Lock/Lock" | "lock/lock" => call.unary(Client, Api::lock),
-        "/v3lockpb.Lock/Unlock" | "lock/unlock" => call.unary(Client, Api::unlock),
-        "/v3electionpb.Election/Campaign" | "election/campaign" => call.unary(Client, Api::campaign),
-        "/v3electionpb.Election/Proclaim" | "election/proclaim" => call.unary(Client, Api::proclaim),
-        "/v3electionpb.Election/Resign" | "election/resign" => call.unary(Client, Api::resign),
-        "/v3electionpb.Election/Leader" | "election/leader" => call.unary(ReadOnly, Api::leader),
-        "/v3electionpb.Election/Observe" | "election/observe" => call.streaming(ReadOnly, Api::observe),
-        path => administration(path, call),
+async fn run_with_token(method: &Method, call: Call, token: HeaderValue) -> axum::response::Response {
+    let found =
+        call.api.for_token(token.as_bytes().strip_prefix(b"Bearer ").unwrap_or(token.as_bytes())).await;
+    match found {
+        Ok(api) => (method.run)(Call { api, ..call }).await,
+        Err(error) => call.refuse(error).await,
     }
 }
 
-fn administration(path: &str, call: Call) -> Responding {
-    match path {
-        "/etcdserverpb.Cluster/MemberList" | "cluster/member/list" => call.unary(ReadOnly, Api::member_list),
-        "/etcdserverpb.Cluster/MemberRemove" | "cluster/member/remove" => {
-            call.unary(Admin, Api::member_remove)
-        }
-        "/etcdserverpb.Cluster/MemberPromote" | "cluster/member/promote" => {
-            call.unary(Admin, Api::member_promote)
-        }
-        "/etcdserverpb.Maintenance/Status" | "maintenance/status" => call.unary(ReadOnly, Api::status),
-        "/etcdserverpb.Maintenance/Alarm" | "maintenance/alarm" if call.role >= Admin => {
-            call.unary(Admin, Api::alarm)
-        }
-        "/etcdserverpb.Maintenance/Alarm" | "maintenance/alarm" => call.unary(ReadOnly, Api::list_alarms),
-        "/etcdserverpb.Maintenance/Defragment" | "maintenance/defragment" => {
-            call.unary(Admin, Api::defragment)
-        }
-        "/etcdserverpb.Maintenance/HashKV" | "maintenance/hashkv" => call.unary(ReadOnly, Api::hash),
-        "/etcdserverpb.Maintenance/Hash" | "maintenance/hash" => call.unary(ReadOnly, |api, request| async {
-            api.hash(request).await.map(|it| HashResponse { compact_revision: 0, ..it })
-        }),
-        "/etcdserverpb.Maintenance/MoveLeader" | "maintenance/transfer-leadership" => {
-            call.unary(Admin, Api::move_leader)
-        }
-        "/synod.etcd.Migration/Import" => call.unary(Admin, Api::import),
-        "/etcdserverpb.Maintenance/Snapshot" | "maintenance/snapshot" => {
-            call.refuse(Status::unimplemented(NO_SNAPSHOT))
-        }
-        "/etcdserverpb.Cluster/MemberAdd"
-        | "/etcdserverpb.Cluster/MemberUpdate"
-        | "cluster/member/add"
-        | "cluster/member/update" => call.refuse(Status::unimplemented(NO_MEMBER_ADD)),
-        _ if path.starts_with("/etcdserverpb.Auth/") || path.starts_with("auth/") => {
-            call.refuse(Status::unimplemented(NO_AUTH))
-        }
-        _ if call.encoding == Encoding::Grpc => {
-            call.refuse(Status::unimplemented("synod-etcd doesn't have this method"))
-        }
-        _ => call.refuse(Status::not_found("Not Found")),
+fn refusal(headers: &HeaderMap) -> Option<Status> {
+    // Refuse web pages. A browser lends its network position and its certificate to every page, and sends `Origin` with every POST.
+    if headers.contains_key(header::ORIGIN) {
+        return Some(Status::permission_denied("synod-etcd: requests from web pages are not allowed"));
     }
+    let is_compressed = headers.get(COMPRESSION).is_some_and(|it| it != "identity");
+    is_compressed.then(|| Status::unimplemented("synod-etcd takes no compressed requests"))
 }

@@ -22,6 +22,8 @@ use crate::http::grpc::{CONTENT_TYPE, Protobuf};
 pub struct Client {
     sender: SendRequest<Body>,
     origin: Uri,
+    /// Sent with every request, unless it is empty.
+    pub token: String,
     /// Why the connection has failed. The channel closes with the connection.
     failure: watch::Receiver<Option<String>>,
 }
@@ -58,7 +60,7 @@ impl Client {
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
         let (failed, failure) = watch::channel(None);
         tokio::spawn(async move { failed.send_replace(connection.await.err().as_ref().map(describe)) });
-        Ok(Self { sender, origin, failure })
+        Ok(Self { sender, origin, token: String::new(), failure })
     }
 
     /// Calls a method such as `/etcdserverpb.KV/Range`.
@@ -90,6 +92,7 @@ impl Client {
         uri.path_and_query = method.parse().ok();
         let request =
             Request::post(uri).header(header::CONTENT_TYPE, CONTENT_TYPE).header(header::TE, "trailers");
+        let request = if self.token.is_empty() { request } else { request.header("token", &self.token) };
         let body = Body::new(EncodeBody::new_client(Protobuf::new(), requests.map(Ok), None, None));
         let request =
             request.header("hasleader", "true").body(body).map_err(|it| Status::internal(it.to_string()))?;

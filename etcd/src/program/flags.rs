@@ -1,12 +1,13 @@
-//! The flags of etcd that we have. Any other flag or `ETCD_` variable is an error, because ignoring it could be unsafe.
+//! The flags that the server honours. [`arguments`](crate::arguments) brings all of their spellings into the form that clap reads.
 
-use std::ffi::OsString;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 use synod_etcd::{Options, Retention};
+use tracing::level_filters::LevelFilter;
 
 use crate::tls::ServerFlags;
 use crate::url::{self, Url};
@@ -14,79 +15,104 @@ use crate::url::{self, Url};
 #[derive(Args)]
 pub(crate) struct Flags {
     /// This member's name.
-    #[arg(long, env = "ETCD_NAME", default_value = "default")]
+    #[arg(long, default_value = "default")]
     pub(crate) name: String,
     /// The data directory [default: NAME.etcd]
-    #[arg(long, env = "ETCD_DATA_DIR", value_name = "DIRECTORY")]
+    #[arg(long, value_name = "DIRECTORY")]
     pub(crate) data_dir: Option<PathBuf>,
     /// Where to listen for clients.
-    #[arg(
-        long,
-        env = "ETCD_LISTEN_CLIENT_URLS",
-        value_name = "URLS",
-        value_delimiter = ',',
-        default_value = "http://127.0.0.1:2379"
-    )]
+    #[arg(long, value_name = "URLS", value_delimiter = ',', default_value = "http://127.0.0.1:2379")]
     pub(crate) listen_client_urls: Vec<Url>,
     /// Where clients reach this member [default: --listen-client-urls]
-    #[arg(long, env = "ETCD_ADVERTISE_CLIENT_URLS", value_name = "URLS", value_delimiter = ',')]
+    #[arg(long, value_name = "URLS", value_delimiter = ',')]
     advertise_client_urls: Vec<Url>,
-    /// Where to listen for other members and for synodctl. Only one URL [default: http://127.0.0.1:2380]
-    #[arg(long, env = "ETCD_LISTEN_PEER_URLS", value_name = "URL")]
-    pub(crate) listen_peer_urls: Option<Url>,
-    /// Where other members reach this one. Only one URL [default: its entry in --initial-cluster, or --listen-peer-urls]
-    #[arg(long, env = "ETCD_INITIAL_ADVERTISE_PEER_URLS", value_name = "URL")]
-    pub(crate) initial_advertise_peer_urls: Option<Url>,
-    /// Where to serve /metrics, /livez and /readyz without TLS, from the beginning of the start. Only one URL.
-    #[arg(long, env = "ETCD_LISTEN_METRICS_URLS", value_name = "URL")]
-    pub(crate) listen_metrics_urls: Option<Url>,
+    /// Further addresses for clients. They serve gRPC too.
+    #[arg(long, value_name = "URLS", value_delimiter = ',')]
+    pub(crate) listen_client_http_urls: Vec<Url>,
+    /// Where to listen for other members and for synodctl. Of several, only the advertised one is used [default: http://127.0.0.1:2380]
+    #[arg(long, value_name = "URLS", value_delimiter = ',')]
+    pub(crate) listen_peer_urls: Vec<Url>,
+    /// Where other members reach this one. They use the first [default: its entry in --initial-cluster, or --listen-peer-urls]
+    #[arg(long, value_name = "URLS", value_delimiter = ',')]
+    initial_advertise_peer_urls: Vec<Url>,
+    /// Where to serve /metrics and the health checks, from the beginning of the start.
+    #[arg(long, value_name = "URLS", value_delimiter = ',')]
+    pub(crate) listen_metrics_urls: Vec<Url>,
     /// The first members, as NAME=URL,NAME=URL [default: only this one]
-    #[arg(long, env = "ETCD_INITIAL_CLUSTER", value_name = "MEMBERS", value_delimiter = ',', value_parser = url::named)]
-    pub(crate) initial_cluster: Vec<(String, Url)>,
+    #[arg(long, value_name = "MEMBERS", value_delimiter = ',', value_parser = url::named)]
+    initial_cluster: Vec<(String, Url)>,
     /// With `existing`, a node without data joins the others in --initial-cluster, and never creates a cluster.
-    #[arg(long, env = "ETCD_INITIAL_CLUSTER_STATE", value_name = "STATE", default_value = "new")]
+    #[arg(long, value_name = "STATE", default_value = "new")]
     pub(crate) initial_cluster_state: ClusterState,
-    /// Not needed: every cluster gets a random id, which keeps it apart from all others.
-    #[arg(long, env = "ETCD_INITIAL_CLUSTER_TOKEN", value_name = "TOKEN")]
-    initial_cluster_token: Option<String>,
-    /// Permit http://, or clients without a certificate, on other addresses than loopback. Whoever reaches such a port has full control.
-    #[arg(long, visible_alias = "allow-plaintext", env = "ETCD_ALLOW_ANONYMOUS", num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true", action = clap::ArgAction::Set, value_parser = clap::builder::BoolishValueParser::new())]
+    /// A node without data joins only a cluster with the same token.
+    #[arg(long, value_name = "TOKEN")]
+    pub(crate) initial_cluster_token: Option<String>,
+    /// Permit http://, or clients without a certificate, on other addresses than loopback. Whoever reaches such a port has full control until
+    /// authentication is enabled.
+    #[arg(long, visible_alias = "allow-plaintext")]
     pub(crate) allow_anonymous: bool,
     #[command(flatten)]
     pub(crate) tls: ServerFlags,
     /// [default: 1000]
-    #[arg(long, env = "ETCD_ELECTION_TIMEOUT", value_name = "MILLISECONDS")]
+    #[arg(long, value_name = "MILLISECONDS")]
     pub(crate) election_timeout: Option<u32>,
     /// [default: 100]
-    #[arg(long, env = "ETCD_HEARTBEAT_INTERVAL", value_name = "MILLISECONDS")]
+    #[arg(long, value_name = "MILLISECONDS")]
     pub(crate) heartbeat_interval: Option<u32>,
     /// Take a snapshot after this many commands, once the log is also as large as the last snapshot.
-    #[arg(long, env = "ETCD_SNAPSHOT_COUNT", value_name = "COMMANDS")]
+    #[arg(long, value_name = "COMMANDS")]
     pub(crate) snapshot_count: Option<u64>,
-    /// The size of the state at which puts are refused. All of it is in memory. 0 is the default of 2 GiB.
-    #[arg(long, env = "ETCD_QUOTA_BACKEND_BYTES", value_name = "BYTES", default_value_t = 0)]
-    quota_backend_bytes: u64,
+    /// The size of the state at which puts are refused. All of it is in memory. 0 is the default of 2 GiB, and -1 is no limit.
+    #[arg(long, value_name = "BYTES", default_value_t = 0)]
+    quota_backend_bytes: i64,
     /// The longest request that writes.
-    #[arg(long, env = "ETCD_MAX_REQUEST_BYTES", value_name = "BYTES", default_value_t = Options::default().max_request_bytes)]
+    #[arg(long, value_name = "BYTES", default_value_t = Options::default().max_request_bytes)]
     max_request_bytes: usize,
     /// The most comparisons, or operations in one branch, of a transaction.
-    #[arg(long, env = "ETCD_MAX_TXN_OPS", value_name = "COUNT", default_value_t = Options::default().max_txn_ops)]
+    #[arg(long, value_name = "COUNT", default_value_t = Options::default().max_txn_ops)]
     max_txn_ops: usize,
     /// The most watchers on this member.
-    #[arg(long, env = "ETCD_MAX_WATCHERS", value_name = "COUNT", default_value_t = Options::default().max_watchers)]
+    #[arg(long, value_name = "COUNT", default_value_t = Options::default().max_watchers)]
     max_watchers: usize,
+    /// The most connections to each client port [default: a quarter of the limit for open files, at most 4096]
+    #[arg(long, value_name = "COUNT")]
+    max_connections: Option<usize>,
     /// How often a quiet watch with progress_notify gets the current revision [default: 10m]
-    #[arg(long, env = "ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
     watch_progress_notify_interval: Option<Duration>,
     /// The name of the previous flag in etcd 3.5.
-    #[arg(long, env = "ETCD_EXPERIMENTAL_WATCH_PROGRESS_NOTIFY_INTERVAL", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
     experimental_watch_progress_notify_interval: Option<Duration>,
     /// What --auto-compaction-retention counts.
-    #[arg(long, env = "ETCD_AUTO_COMPACTION_MODE", value_name = "MODE", default_value = "periodic")]
+    #[arg(long, value_name = "MODE", default_value = "periodic")]
     auto_compaction_mode: CompactionMode,
     /// How much history to keep: hours or a duration such as 30m, or a number of revisions. 0 leaves compaction to the clients.
-    #[arg(long, env = "ETCD_AUTO_COMPACTION_RETENTION", value_name = "AMOUNT", default_value = "0")]
+    #[arg(long, value_name = "AMOUNT", default_value = "0")]
     auto_compaction_retention: String,
+    /// `simple` for tokens that each use renews, or `jwt,ttl=DURATION` for those that expire. Both are signed with the cluster's own keys.
+    #[arg(long, value_name = "KIND", default_value = "simple")]
+    auth_token: String,
+    /// How long a simple token may be unused.
+    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    auth_token_ttl: u32,
+    /// The cost of bcrypt for new passwords.
+    #[arg(long, value_name = "COST", default_value_t = Options::default().bcrypt_cost)]
+    bcrypt_cost: u32,
+    /// Serve JSON as well as gRPC [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    enable_grpc_gateway: Option<bool>,
+    /// With `extensive`, the metrics include the duration of calls.
+    #[arg(long, value_name = "DETAIL", default_value = "basic")]
+    metrics: String,
+    /// The least severe events to log, unless RUST_LOG is set.
+    #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = level)]
+    pub(crate) log_level: LevelFilter,
+    /// Where to log: stderr, stdout, or files.
+    #[arg(long, value_name = "OUTPUTS", value_delimiter = ',', default_value = "stderr")]
+    pub(crate) log_outputs: Vec<String>,
+    /// A file of etcd in YAML or JSON. It replaces all of etcd's other flags and variables.
+    #[arg(long, value_name = "FILE")]
+    config_file: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -108,16 +134,29 @@ impl Flags {
             [&self.advertise_client_urls, &self.listen_client_urls].into_iter().find(|it| !it.is_empty());
         options.name.clone_from(&self.name);
         options.client_urls = advertised.into_iter().flatten().map(Url::to_string).collect();
-        options.peer_urls =
-            self.peer_url().or(self.listen_peer_urls.as_ref()).into_iter().map(Url::to_string).collect();
+        options.peer_urls = self
+            .peer_url()
+            .or(self.listen_peer_url())
+            .into_iter()
+            .chain(self.initial_advertise_peer_urls.iter().skip(1))
+            .map(Url::to_string)
+            .collect();
         (options.max_request_bytes, options.max_txn_ops) = (self.max_request_bytes, self.max_txn_ops);
         options.max_watchers = self.max_watchers;
         options.retention = self.retention().context("--auto-compaction-retention")?;
-        if self.quota_backend_bytes > 0 {
-            options.quota_bytes = self.quota_backend_bytes;
+        options.max_connections = self.max_connections.unwrap_or(options.max_connections);
+        (options.bcrypt_cost, options.certificates_name_users) =
+            (self.bcrypt_cost, self.tls.client_cert_auth);
+        options.times_calls = self.metrics == "extensive";
+        options.has_gateway = self.enable_grpc_gateway != Some(false);
+        self.configure_tokens(&mut options).context("--auth-token")?;
+        if self.quota_backend_bytes != 0 {
+            options.quota_bytes = self.quota_backend_bytes.try_into().unwrap_or(u64::MAX);
         }
-        if let Some(interval) =
-            self.watch_progress_notify_interval.or(self.experimental_watch_progress_notify_interval)
+        if let Some(interval) = self
+            .watch_progress_notify_interval
+            .or(self.experimental_watch_progress_notify_interval)
+            .filter(|it| !it.is_zero())
         {
             options.progress_interval = interval;
         }
@@ -127,7 +166,43 @@ impl Flags {
     /// The peer URL that this member advertises, if any flag names it.
     pub(crate) fn peer_url(&self) -> Option<&Url> {
         let listed = self.initial_cluster.iter().find(|(name, _)| *name == self.name).map(|(_, url)| url);
-        self.initial_advertise_peer_urls.as_ref().or(listed)
+        self.initial_advertise_peer_urls.first().or(listed)
+    }
+
+    /// A node has one peer port. Deployments often list loopback as well, which no peer uses.
+    pub(crate) fn listen_peer_url(&self) -> Option<&Url> {
+        let advertised = self.peer_url();
+        let distance = |it: &&Url| {
+            (Some(*it) != advertised, Some(it.port()) != advertised.map(Url::port), it.is_loopback())
+        };
+        self.listen_peer_urls.iter().min_by_key(distance)
+    }
+
+    /// Each member of --initial-cluster with its first URL. As in etcd, a copy of the flag's default counts as none.
+    pub(crate) fn members(&self) -> BTreeMap<&str, &Url> {
+        match &self.initial_cluster[..] {
+            [(name, url)] if name == "default" && *name != self.name && url.address == "localhost:2380" => {
+                BTreeMap::new()
+            }
+            all => all.iter().rev().map(|(name, url)| (name.as_str(), url)).collect(),
+        }
+    }
+
+    fn configure_tokens(&self, options: &mut Options) -> anyhow::Result<()> {
+        let mut parts = self.auth_token.split(',');
+        let ttl = match parts.next() {
+            Some("simple") => Some(Duration::from_secs(self.auth_token_ttl.into())),
+            Some("jwt") => {
+                tracing::info!(
+                    "tokens are signed with the cluster's own keys, so only the ttl of --auth-token applies"
+                );
+                options.renews_tokens = false;
+                parts.find_map(|it| it.strip_prefix("ttl=")).map(duration).transpose()?
+            }
+            _ => anyhow::bail!("expected simple or jwt"),
+        };
+        options.token_ttl = ttl.filter(|it| !it.is_zero()).unwrap_or(options.token_ttl);
+        Ok(())
     }
 
     fn retention(&self) -> anyhow::Result<Option<Retention>> {
@@ -146,40 +221,14 @@ impl Flags {
     }
 }
 
-/// Says what to do instead of those flags of etcd that deployments often have.
-pub(crate) fn explain_unsupported() -> anyhow::Result<()> {
-    const CHECKED: &str =
-        "a node always verifies its checksums, and compares its state with the others every hour";
-    for (flag, advice) in [
-        ("config-file", "use flags or variables"),
-        ("enable-v2", "there is only the v3 API"),
-        ("experimental-initial-corrupt-check", CHECKED),
-        ("feature-gates", CHECKED),
-        ("force-new-cluster", "run `synod-etcd recover`"),
-        ("log-level", "set RUST_LOG"),
-    ] {
-        let variable = format!("ETCD_{}", flag.to_uppercase().replace('-', "_"));
-        let is_flag = |it: OsString| it.to_string_lossy().split('=').next() == Some(&format!("--{flag}"));
-        let is_given =
-            std::env::args_os().any(is_flag) || std::env::var_os(&variable).is_some_and(|it| !it.is_empty());
-        ensure!(!is_given, "--{flag} and {variable} are not supported; {advice}");
-    }
-    Ok(())
+/// A plain number is in nanoseconds, as in etcd's configuration file.
+fn duration(text: &str) -> Result<Duration, humantime::DurationError> {
+    text.parse().map(Duration::from_nanos).or_else(|_| humantime::parse_duration(text))
 }
 
-/// Fails if an unknown `ETCD_` variable is set. It ignores those that Kubernetes sets for a Service, such as `ETCD_SERVICE_HOST` and
-/// `ETCD_PORT`, and the `ETCD_VERSION` of container images.
-pub(crate) fn refuse_unknown_variables() -> anyhow::Result<()> {
-    let command = Flags::augment_args(clap::Command::new("synod-etcd"));
-    for (variable, value) in std::env::vars_os() {
-        let name = variable.to_string_lossy();
-        let is_foreign = !name.starts_with("ETCD_")
-            || ["_SERVICE_", "_PORT", "ETCD_VER"].iter().any(|it| name.contains(it));
-        let is_known = command.get_arguments().any(|flag| flag.get_env() == Some(&variable));
-        ensure!(
-            is_foreign || is_known || value.is_empty(),
-            "{name} is not supported; unset it, and see --help"
-        );
+fn level(text: &str) -> Result<LevelFilter, &'static str> {
+    match text.to_ascii_lowercase().as_str() {
+        "dpanic" | "panic" | "fatal" => Ok(LevelFilter::ERROR),
+        level => level.parse().or(Err("expected debug, info, warn or error")),
     }
-    Ok(())
 }

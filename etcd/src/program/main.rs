@@ -1,8 +1,15 @@
 //! The program `synod-etcd`.
 
+mod arguments;
+mod config_file;
 mod flags;
+mod joining;
+mod markers;
 mod node;
+mod process;
+mod snapshot;
 mod tls;
+mod unused;
 mod url;
 
 use std::io::Write as _;
@@ -10,21 +17,25 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use synod::process::{Signals, init_logging};
+use clap::{Arg, CommandFactory as _, Parser, Subcommand};
+use synod::process::Signals;
 use synod_etcd::Endpoint;
 
+use crate::arguments::Arguments;
 use crate::flags::Flags;
 
 /// The program uses mimalloc, because a batch allocates and frees more blocks of one size than glibc caches per thread.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// Scripts look for the second line.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "\netcd Version: 3.5.16");
+
 /// A server with etcd's v3 API. Without arguments, it starts a single node on loopback.
 ///
 /// Each flag has a variable, such as ETCD_DATA_DIR. Synod's own settings have variables such as SYNOD_PROTOCOL.
 #[derive(Parser)]
-#[command(name = "synod-etcd", version, args_conflicts_with_subcommands = true)]
+#[command(name = "synod-etcd", version = VERSION, args_conflicts_with_subcommands = true)]
 struct Cli {
     #[command(subcommand)]
     task: Option<Task>,
@@ -36,6 +47,11 @@ struct Cli {
 enum Task {
     /// Copy a running etcd that has no writers into a new cluster of synod-etcd, with its revisions and leases.
     Import(Import),
+    /// Restore or verify a backup.
+    #[command(subcommand)]
+    Snapshot(snapshot::Snapshot),
+    /// List all flags of etcd, and how this program treats them.
+    Flags,
     /// After a majority is lost for good: make this stopped node the only member of a new cluster. Give it the node's usual flags.
     Recover {
         /// Continue this far ahead of the clock, because an earlier one was ahead.
@@ -57,17 +73,25 @@ struct Import {
     /// Fail if a key is put within this time. The default exceeds the interval at which an idle kube-apiserver writes.
     #[arg(long, value_name = "DURATION", default_value = "12s", value_parser = humantime::parse_duration)]
     quiet: Duration,
+    /// A user with the role root, for the servers that require authentication.
+    #[arg(long, env = "ETCDCTL_USER", hide_env_values = true, value_name = "NAME[:PASSWORD]")]
+    user: Option<String>,
+    /// That user's password.
+    #[arg(long, env = "ETCDCTL_PASSWORD", hide_env_values = true)]
+    password: Option<String>,
     #[command(flatten)]
     tls: tls::ImportFlags,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let logging = init_logging().context("cannot start logging")?;
+    let (cli, notes) = parse()?;
+    let logging = process::init_logging(&cli.flags)?;
+    notes.iter().for_each(|note| tracing::warn!("{note}"));
     #[cfg(unix)]
-    if let Err(error) = prepare_process() {
+    if let Err(error) = process::prepare() {
         tracing::debug!(%error, "the process keeps its limit for open files, or its transparent huge pages");
     }
-    Ok(match flags::explain_unsupported().and_then(|()| run(parse())) {
+    Ok(match run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             logging.print(&format!("synod-etcd: {}", synod::internal::describe(&*error)));
@@ -76,25 +100,21 @@ fn main() -> anyhow::Result<ExitCode> {
     })
 }
 
-/// As in etcd, an empty variable counts as unset.
-fn parse() -> Cli {
-    let skip_empty = |flag: Arg| match flag.get_env().and_then(std::env::var_os) {
-        Some(value) if value.is_empty() => flag.env(None),
-        _ => flag,
+/// Also returns what was ignored.
+fn parse() -> anyhow::Result<(Cli, Vec<String>)> {
+    let (mut command, mut words) = (Cli::command(), std::env::args_os().peekable());
+    command.build();
+    let mut start = Vec::from_iter(words.next());
+    let command = match words.peek().and_then(|it| command.find_subcommand(it)) {
+        Some(task) if task.get_name() != "recover" => return Ok((Cli::parse(), Vec::new())),
+        Some(recover) => {
+            start.extend(words.next());
+            recover
+        }
+        None => &command,
     };
-    let command = Cli::command().mut_args(skip_empty).mut_subcommand("recover", |it| it.mut_args(skip_empty));
-    Cli::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
-}
-
-/// Raises the soft limit for open files, as Go programs do. Also disables transparent huge pages, which would make each 2 MiB of the heap
-/// resident with its first byte.
-#[cfg(unix)]
-fn prepare_process() -> std::io::Result<()> {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    #[cfg(target_os = "linux")]
-    rustix::thread::disable_transparent_huge_pages(true)?;
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
+    let Arguments { for_clap, notes } = Arguments::gather(command, words)?;
+    Ok((Cli::parse_from(start.into_iter().chain(for_clap)), notes))
 }
 
 fn run(Cli { task, flags }: Cli) -> anyhow::Result<()> {
@@ -107,14 +127,25 @@ fn run(Cli { task, flags }: Cli) -> anyhow::Result<()> {
             }
             Some(Task::Recover { clock_offset, flags }) => node::recover(&flags, clock_offset).await,
             Some(Task::Import(task)) => import(task).await,
+            Some(Task::Snapshot(task)) => Ok(writeln!(std::io::stdout(), "{}", task.run()?)?),
+            Some(Task::Flags) => {
+                let table = unused::table(Cli::command().get_arguments().filter_map(Arg::get_long));
+                Ok(write!(std::io::stdout(), "{table}")?)
+            }
         }
     })
 }
 
-async fn import(Import { from, to, quiet, tls }: Import) -> anyhow::Result<()> {
+async fn import(Import { from, to, quiet, user, password, tls }: Import) -> anyhow::Result<()> {
     anyhow::ensure!(from != to, "--from and --to are the same server");
     let (source, target) = tls.load(&from, &to)?;
-    let (source, target) = (Endpoint::new(from, source), Endpoint::new(to, target));
+    let user = user
+        .as_deref()
+        .and_then(|it| password.as_deref().map(|password| (it, password)).or(it.split_once(':')));
+    let [source, target] = [Endpoint::new(from, source), Endpoint::new(to, target)].map(|it| match user {
+        Some((name, password)) => it.with_user(name, password),
+        None => it,
+    });
     let done = synod_etcd::import(&source, &target, quiet).await?;
     writeln!(
         std::io::stdout(),
@@ -123,5 +154,11 @@ async fn import(Import { from, to, quiet, tls }: Import) -> anyhow::Result<()> {
         done.leases,
         done.revision
     )?;
+    for user in done.users_without_password {
+        writeln!(
+            std::io::stdout(),
+            "etcd doesn't reveal the password of {user:?}; if it needs one, run `etcdctl user passwd`"
+        )?;
+    }
     Ok(())
 }

@@ -4,38 +4,31 @@ use std::io::Write as _;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use futures_util::future::join_all;
 use synod::process::Signals;
-use synod::{Config, NodeBuilder, Start, StartError, Tls};
+use synod::{Config, NodeBuilder, Tls};
+use synod_etcd::internal::Monitoring;
 use synod_etcd::{Etcd, Options, Server};
 use tokio::net::TcpSocket;
 
-use crate::flags::{ClusterState, Flags, refuse_unknown_variables};
+use crate::flags::Flags;
+use crate::joining;
 use crate::url::Url;
 
 const PEER_ADDRESS: &str = "127.0.0.1:2380";
 
+type Ports = Vec<(TcpSocket, Option<Tls>)>;
+
 pub(crate) async fn serve(flags: Flags, signals: Signals) -> anyhow::Result<()> {
     let (config, mut options) = (config(&flags)?, flags.options()?);
-    let ports = bind(&flags, &config, &signals)?;
+    let [ports, metrics_ports] = bind(&flags, &config, &signals)?;
     let builder = config.http.iter().fold(builder(&flags, &config, &mut options)?, NodeBuilder::http);
-    let start = async {
-        match flags.initial_cluster_state {
-            ClusterState::New => builder.bootstrap(&config.bootstrap).await,
-            ClusterState::Existing => {
-                let own = config.advertise.as_ref().unwrap_or(&config.listen);
-                let others: Vec<_> = config.bootstrap.iter().filter(|it| *it != own).collect();
-                builder.start(if others.is_empty() { Start::Existing } else { Start::join(others) }).await
-            }
-        }
-        .map_err(|error| match error {
-            StartError::Missing(_) => anyhow!(
-                "this node has no data, so --initial-cluster-state existing needs the other members in --initial-cluster"
-            ),
-            error => error.into(),
-        })
-    };
+    let monitoring = Monitoring::new(builder.http_router());
+    for (socket, tls) in metrics_ports {
+        tokio::spawn(monitoring.clone().serve(socket.listen(1024)?, tls));
+    }
+    let start = joining::start(builder, &flags, &config, options.peer_urls.clone());
     let Some(node) = signals.until_stop(start).await.transpose()? else { return Ok(()) };
     let serve = async {
         let server = match Server::start(&node, options).await {
@@ -47,6 +40,15 @@ pub(crate) async fn serve(flags: Flags, signals: Signals) -> anyhow::Result<()> 
         for (socket, tls) in ports {
             tracing::info!(address = %socket.local_addr()?, tls = tls.is_some(), "serving etcd's API");
             listeners.push(server.serve(socket.listen(1024)?, tls));
+        }
+        monitoring.attach(&server);
+        #[cfg(target_os = "linux")]
+        if let Err(error) = crate::process::notify_ready() {
+            tracing::warn!(%error, "cannot tell systemd that the server is ready");
+        }
+        if node.members().iter().count() > 1 {
+            // At a restart, the scripts in Bitnami's image wait for these words.
+            tracing::info!("reached a quorum: established TCP streaming connection with remote peer");
         }
         join_all(listeners).await;
         anyhow::Ok(())
@@ -69,7 +71,6 @@ pub(crate) async fn recover(flags: &Flags, clock_offset: std::time::Duration) ->
 
 /// Synod's own variables, and etcd's flags on top of them.
 fn config(flags: &Flags) -> anyhow::Result<Config> {
-    refuse_unknown_variables()?;
     let mut config = Config::default();
     PEER_ADDRESS.clone_into(&mut config.listen);
     let mut config = config.with_env()?;
@@ -81,26 +82,24 @@ fn config(flags: &Flags) -> anyhow::Result<Config> {
         "{} is a data directory of etcd; choose another one, and copy the data with `synod-etcd import`",
         data.display()
     );
+    let has_data = joining::has_data(&data);
     config.data = Some(data);
-    config.listen = flags.listen_peer_urls.as_ref().map_or(config.listen, address);
+    config.listen = flags.listen_peer_url().map_or(config.listen, address);
+    if flags.listen_peer_urls.len() > 1 {
+        tracing::warn!("a node has one peer port, so it listens only at {}", config.listen);
+    }
     config.advertise = flags.peer_url().map(address).or(config.advertise);
     config.allow_plaintext |= flags.allow_anonymous;
-    if let Some(url) = &flags.listen_metrics_urls {
+    let members = flags.members();
+    if !members.is_empty() {
+        let own = members.get(flags.name.as_str()).zip(flags.peer_url());
+        // etcd reads the list only at its first start, so it is often outdated.
         ensure!(
-            !url.is_tls,
-            "--listen-metrics-urls must be http://; the client port serves the metrics with TLS"
-        );
-        config.http = Some(address(url));
-    }
-    if !flags.initial_cluster.is_empty() {
-        let mut own =
-            flags.initial_cluster.iter().filter(|(name, _)| *name == flags.name).map(|(_, url)| url);
-        ensure!(
-            own.next().is_some_and(|url| Some(url) == flags.peer_url()) && own.next().is_none(),
+            has_data || own.is_some_and(|(listed, own)| listed.is_same_as(own)),
             "--initial-cluster must list {:?} once, with the URL of --initial-advertise-peer-urls",
             flags.name
         );
-        config.bootstrap = flags.initial_cluster.iter().map(|(_, url)| address(url)).collect();
+        config.bootstrap = members.into_values().map(address).collect();
     } else if config.bootstrap.is_empty() {
         config.bootstrap = config.nodes();
     }
@@ -130,8 +129,9 @@ fn builder(flags: &Flags, config: &Config, options: &mut Options) -> anyhow::Res
     });
     timeouts.context("--election-timeout and --heartbeat-interval")?;
     options.check().map_err(anyhow::Error::msg)?;
-    let listed = flags.initial_cluster.iter().map(|(_, url)| url);
-    for url in listed.chain(&flags.listen_peer_urls).chain(&flags.initial_advertise_peer_urls) {
+    let listed =
+        flags.members().into_values().filter(|_| !config.data.as_deref().is_some_and(joining::has_data));
+    for url in listed.chain(flags.listen_peer_url()).chain(flags.peer_url()) {
         match (url.is_tls, has_tls) {
             (true, false) => {
                 bail!("{url} needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
@@ -143,8 +143,9 @@ fn builder(flags: &Flags, config: &Config, options: &mut Options) -> anyhow::Res
     Ok(builder)
 }
 
-/// Binds the client ports early, so that a mistake shows at once. They refuse connections until the node serves, so clients try another member.
-fn bind(flags: &Flags, config: &Config, signals: &Signals) -> anyhow::Result<Vec<(TcpSocket, Option<Tls>)>> {
+/// Binds the ports for clients and for metrics early, so that a mistake shows at once. The former
+/// refuse connections until the node serves, so clients try another member.
+fn bind(flags: &Flags, config: &Config, signals: &Signals) -> anyhow::Result<[Ports; 2]> {
     let tls = flags.tls.for_clients()?;
     if let Some(tls) = &tls {
         ensure!(
@@ -153,14 +154,15 @@ fn bind(flags: &Flags, config: &Config, signals: &Signals) -> anyhow::Result<Vec
         );
         signals.reload_on_hangup(tls.clone());
     }
-    let bind = |url: &Url| {
+    let bind = |url: &Url, is_for_metrics: bool| {
         let addresses: Vec<SocketAddr> = url.address.to_socket_addrs()?.collect();
         let address = *addresses.iter().min_by_key(|it| it.is_ipv6()).context("the host has no address")?;
         ensure!(!url.is_tls || tls.is_some(), "https:// needs --cert-file and --key-file");
         ensure!(
             (url.is_tls && flags.tls.authenticates_clients())
                 || address.ip().is_loopback()
-                || config.allow_plaintext,
+                || config.allow_plaintext
+                || is_for_metrics,
             "whoever reaches this port would have full control; use https:// with --trusted-ca-file, or pass --allow-anonymous"
         );
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
@@ -168,9 +170,10 @@ fn bind(flags: &Flags, config: &Config, signals: &Signals) -> anyhow::Result<Vec
         socket.bind(address)?;
         Ok((socket, tls.clone().filter(|_| url.is_tls)))
     };
-    flags
-        .listen_client_urls
-        .iter()
-        .map(|url| bind(url).with_context(|| format!("cannot listen at {url}")))
-        .collect()
+    let bind_all = |urls: &[Url], is_for_metrics| {
+        let each = |url| bind(url, is_for_metrics).with_context(|| format!("cannot listen at {url}"));
+        urls.iter().map(each).collect::<anyhow::Result<Ports>>()
+    };
+    let for_clients = [&flags.listen_client_urls[..], &flags.listen_client_http_urls].concat();
+    Ok([bind_all(&for_clients, false)?, bind_all(&flags.listen_metrics_urls, true)?])
 }

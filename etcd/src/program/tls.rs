@@ -7,35 +7,40 @@ use std::path::PathBuf;
 use anyhow::{Context as _, ensure};
 use axum::http::Uri;
 use clap::Args;
-use clap::builder::BoolishValueParser;
 use synod::{PemFiles, Role, Tls};
 
 #[derive(Args)]
 pub(crate) struct ServerFlags {
     /// The certificate for clients.
-    #[arg(long, env = "ETCD_CERT_FILE", value_name = "FILE", requires = "key_file")]
+    #[arg(long, value_name = "FILE", requires = "key_file")]
     cert_file: Option<PathBuf>,
     /// Its private key.
-    #[arg(long, env = "ETCD_KEY_FILE", value_name = "FILE", requires = "cert_file")]
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
     key_file: Option<PathBuf>,
     /// Clients need a certificate from one of these CAs.
-    #[arg(long, env = "ETCD_TRUSTED_CA_FILE", value_name = "FILE", requires = "cert_file")]
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
-    /// Implied by --trusted-ca-file.
-    #[arg(long, env = "ETCD_CLIENT_CERT_AUTH", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new())]
-    client_cert_auth: Option<bool>,
+    /// The common name in a client's certificate is its user, unless it sends a token.
+    #[arg(long)]
+    pub(crate) client_cert_auth: bool,
     /// The certificate for other members.
-    #[arg(long, env = "ETCD_PEER_CERT_FILE", value_name = "FILE", requires_all = ["peer_key_file", "peer_trusted_ca_file"])]
+    #[arg(long, value_name = "FILE", requires_all = ["peer_key_file", "peer_trusted_ca_file"])]
     peer_cert_file: Option<PathBuf>,
     /// Its private key.
-    #[arg(long, env = "ETCD_PEER_KEY_FILE", value_name = "FILE", requires = "peer_cert_file")]
+    #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
     peer_key_file: Option<PathBuf>,
     /// Other members need a certificate from one of these CAs.
-    #[arg(long, env = "ETCD_PEER_TRUSTED_CA_FILE", value_name = "FILE", requires = "peer_cert_file")]
+    #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
     peer_trusted_ca_file: Option<PathBuf>,
     /// Implied by --peer-trusted-ca-file.
-    #[arg(long, env = "ETCD_PEER_CLIENT_CERT_AUTH", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new())]
-    peer_client_cert_auth: Option<bool>,
+    #[arg(long)]
+    peer_client_cert_auth: bool,
+    /// For clients. Members always speak TLS 1.3.
+    #[arg(long, value_name = "VERSION", default_value = "TLS1.2", value_parser = ["TLS1.2", "TLS1.3"])]
+    tls_min_version: String,
+    /// The cipher suites that TLS 1.2 may use. It never uses one without ECDHE and AEAD.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    cipher_suites: Vec<String>,
 }
 
 #[derive(Args)]
@@ -58,13 +63,19 @@ impl ServerFlags {
 
     pub(crate) fn for_clients(&self) -> anyhow::Result<Option<Tls>> {
         let ca = self.trusted_ca_file.as_deref();
-        ensure!(
-            ca.is_some() || self.client_cert_auth != Some(true),
-            "--client-cert-auth needs --trusted-ca-file"
-        );
+        ensure!(ca.is_some() || !self.client_cert_auth, "--client-cert-auth needs --trusted-ca-file");
         let (Some(cert), Some(key)) = (&self.cert_file, &self.key_file) else { return Ok(None) };
-        // Older releases of etcd and of its Go client never use TLS 1.3.
-        let files = PemFiles::server(cert, key, ca).alpn(&["h2", "http/1.1"]).allow_tls12();
+        let mut files = PemFiles::server(cert, key, ca).alpn(&["h2", "http/1.1"]);
+        if self.tls_min_version == "TLS1.2" {
+            // Older releases of etcd and of its Go client never use TLS 1.3.
+            files = files.allow_tls12();
+        }
+        if !self.cipher_suites.is_empty() {
+            // Go also knows the suites with ChaCha20 without the name of their hash.
+            let full =
+                |it: &String| if it.ends_with("POLY1305") { format!("{it}_SHA256") } else { it.clone() };
+            files = files.tls12_cipher_suites(self.cipher_suites.iter().map(full));
+        }
         Ok(Some(Tls::from_files(files.default_role(Role::Admin))?))
     }
 
@@ -72,10 +83,7 @@ impl ServerFlags {
         let (Some(cert), Some(key), Some(ca)) =
             (&self.peer_cert_file, &self.peer_key_file, &self.peer_trusted_ca_file)
         else {
-            ensure!(
-                self.peer_client_cert_auth != Some(true),
-                "--peer-client-cert-auth needs --peer-trusted-ca-file"
-            );
+            ensure!(!self.peer_client_cert_auth, "--peer-client-cert-auth needs --peer-trusted-ca-file");
             return Ok(None);
         };
         Ok(Some(Tls::from_files(PemFiles::mutual(cert, key, ca).default_role(Role::Peer))?))

@@ -1,6 +1,7 @@
 //! The URLs in etcd's flags.
 
 use std::fmt;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::str::FromStr;
 
 use axum::http::uri::{PathAndQuery, Uri};
@@ -10,6 +11,23 @@ pub(crate) struct Url {
     pub(crate) is_tls: bool,
     /// `host:port`
     pub(crate) address: String,
+}
+
+impl Url {
+    pub(crate) fn port(&self) -> &str {
+        self.address.rsplit(':').next().unwrap_or_default()
+    }
+
+    pub(crate) fn is_loopback(&self) -> bool {
+        self.address.starts_with("localhost:")
+            || self.address.parse().is_ok_and(|it: SocketAddr| it.ip().is_loopback())
+    }
+
+    /// Whether both are equal, or resolve to a common address. This blocks.
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
+        let resolve = |url: &Self| Vec::from_iter(url.address.to_socket_addrs().into_iter().flatten());
+        self == other || resolve(self).iter().any(|it| resolve(other).contains(it))
+    }
 }
 
 impl FromStr for Url {

@@ -23,7 +23,7 @@ pub(crate) struct KeyVersion {
 #[derive(Clone)]
 pub(crate) struct History {
     /// Invariant: has every change from the revision `swept` on, and each key's version at that revision.
-    pub(super) records: CowMap<Position, Arc<KeyVersion>>,
+    pub(crate) records: CowMap<Position, Arc<KeyVersion>>,
     pub(crate) revision: i64,
     /// Requests for earlier revisions are refused. As in etcd, it is -1 before the first compaction.
     pub(crate) compacted: i64,
@@ -56,7 +56,17 @@ impl History {
 
     /// The changes from this revision on.
     pub(crate) fn since(&self, revision: i64) -> impl Iterator<Item = &KeyVersion> {
-        self.records.range((revision, 0)..=(self.revision, u64::MAX)).map(|(_, record)| &**record)
+        self.from((revision, 0)).map(|record| &**record)
+    }
+
+    pub(crate) fn from(&self, position: Position) -> impl Iterator<Item = &Arc<KeyVersion>> {
+        self.records.range(position..=(self.revision, u64::MAX)).map(|(_, record)| record)
+    }
+
+    /// Whether a revision has the 16 digits that only a restore by release 2078c7b4 gives, while this history is from a later restore.
+    pub(crate) fn is_from_lost_cluster(&self, revision: i64) -> bool {
+        (10i64.pow(15)..10i64.pow(16)).contains(&revision)
+            && (10i64.pow(12)..10i64.pow(14)).contains(&self.compacted)
     }
 
     /// The key as it was at a revision, given one of its records that is at least as recent.

@@ -18,7 +18,7 @@ use crate::error::{COMPACTED, FUTURE_REVISION, Refusal};
 use crate::wire::kv::KeyValue;
 
 /// What a record or a lease counts towards the quota, besides its key and its value. It is about the memory that it takes.
-pub(super) const OVERHEAD_BYTES: u64 = 256;
+pub(crate) const OVERHEAD_BYTES: u64 = 256;
 /// How many records one sweep command looks at.
 const SWEEP_RECORDS: usize = 1024;
 
@@ -32,6 +32,8 @@ pub(crate) struct Keyspace {
     attached: CowMap<(i64, Bytes), ()>,
     /// Invariant: the sum of the records' costs.
     pub(super) bytes: u64,
+    /// The cost of the records that this replica has swept since it has read a snapshot. Not replicated.
+    pub(crate) freed: u64,
     /// The sequence number of the last record that was added.
     pub(super) sequence: u64,
     /// Where the sweep up to `history.swept` continues, unless it has finished.
@@ -41,6 +43,11 @@ pub(crate) struct Keyspace {
 impl Keyspace {
     pub(crate) fn get(&self, key: &[u8]) -> Option<&KeyValue> {
         self.latest.get(key).map(|it| &it.kv).filter(|kv| !kv.is_deletion())
+    }
+
+    /// How many keys there are, including deleted ones that aren't swept yet.
+    pub(crate) fn count(&self) -> usize {
+        self.latest.len()
     }
 
     /// The keys that existed at a revision, in order.
@@ -143,6 +150,7 @@ impl Keyspace {
     fn forget(&mut self, position: Position) {
         let Some(record) = self.history.records.remove(&position) else { return };
         self.bytes -= cost(&record.kv);
+        self.freed += cost(&record.kv);
         if record.kv.is_deletion()
             && self.latest.get(&*record.kv.key).is_some_and(|it| it.position() == position)
         {
@@ -151,6 +159,6 @@ impl Keyspace {
     }
 }
 
-fn cost(kv: &KeyValue) -> u64 {
+pub(crate) fn cost(kv: &KeyValue) -> u64 {
     (kv.key.len() + kv.value.len()) as u64 + OVERHEAD_BYTES
 }

@@ -9,12 +9,14 @@ use std::sync::Arc;
 use prost::Message;
 
 use super::history::KeyVersion;
+use super::reservations::Reservations;
 use super::state::State;
 use crate::wire::cluster::Member;
 use crate::wire::kv::KeyValue;
-use crate::wire::log::Lease;
+use crate::wire::log::{Accounts, Lease, Reservation};
 
-const FORMAT: u32 = 1;
+/// Format 2 adds accounts and reservations. A state without them keeps format 1, which release 2078c7b4 reads.
+const FORMAT: u32 = 2;
 
 #[derive(Message)]
 struct Head {
@@ -48,6 +50,10 @@ struct Head {
     leases: u64,
     #[prost(uint64, tag = 15)]
     records: u64,
+    #[prost(message, optional, tag = 16)]
+    accounts: Option<Accounts>,
+    #[prost(message, repeated, tag = 17)]
+    reservations: Vec<Reservation>,
 }
 
 #[derive(Message)]
@@ -61,8 +67,11 @@ struct StoredRecord {
 impl State {
     pub(crate) fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         let (history, mut out, mut buffer) = (&self.keys.history, io::BufWriter::new(out), Vec::new());
+        let accounts = Some(Accounts::clone(&self.accounts)).filter(|it| *it != Accounts::default());
         let head = Head {
-            format: FORMAT,
+            format: if accounts.is_none() && self.reservations.0.is_empty() { 1 } else { FORMAT },
+            accounts,
+            reservations: self.reservations.iter().cloned().collect(),
             index: self.index,
             revision: history.revision,
             compacted: history.compacted,
@@ -93,9 +102,9 @@ impl State {
     pub(crate) fn read_from(input: &mut dyn Read) -> io::Result<Self> {
         let (mut input, mut buffer) = (io::BufReader::new(input), Vec::new());
         let head: Head = read(&mut input, &mut buffer)?;
-        if head.format != FORMAT {
+        if !(1..=FORMAT).contains(&head.format) {
             return Err(invalid(format!(
-                "it has format {}, and this program reads format {FORMAT}",
+                "it has format {}, and this program reads up to format {FORMAT}",
                 head.format
             )));
         }
@@ -104,6 +113,10 @@ impl State {
             epoch: head.epoch,
             cluster: head.cluster,
             import: head.import,
+            accounts: Arc::new(head.accounts.unwrap_or_default()),
+            reservations: Reservations(
+                head.reservations.into_iter().map(|it| (it.id, Arc::new(it))).collect(),
+            ),
             members: head.members.into_iter().map(|it| (it.id, Arc::new(it))).collect(),
             alarms: head.alarms.into_iter().map(|member| (member, ())).collect(),
             ..Self::default()

@@ -6,6 +6,7 @@ use synod::CowMap;
 
 use super::deadlines::MAX_TTL;
 use super::keyspace::{Keyspace, OVERHEAD_BYTES};
+use super::reservations::Reservations;
 use super::txn::{self, MAX_READ_RESPONSE_BYTES, MAX_WRITE_RESPONSE_BYTES};
 use crate::error::{
     IMPORT_REPLACED, IMPORTING, INVALID_IMPORT, LEASE_EXISTS, LEASE_NOT_FOUND, NO_SPACE, NOT_EMPTY, Refusal,
@@ -13,10 +14,12 @@ use crate::error::{
 };
 use crate::wire::cluster::{AlarmAction, Member};
 use crate::wire::kv::{KeyValue, Request, ResponseOp};
-use crate::wire::log::{Announce, Expire, Import, Kind, Lease};
+use crate::wire::log::{Accounts, Announce, Caller, Expire, Import, Kind, Lease};
 
 /// The highest revision that an import or a restore can set, which keeps the revision far from an overflow.
 const MAX_REVISION: i64 = 1 << 62;
+/// The beginning of 2026, in microseconds since 1970. Short revisions count from here, and have at most 14 digits until 2057.
+const SHORT_EPOCH: i64 = 1_767_225_600_000_000;
 
 /// A clone takes constant time.
 #[derive(Clone, Default)]
@@ -34,6 +37,8 @@ pub(crate) struct State {
     pub(crate) alarms: CowMap<u64, ()>,
     /// The session of an unfinished import, or zero.
     pub(super) import: u64,
+    pub(crate) accounts: Arc<Accounts>,
+    pub(crate) reservations: Reservations,
 }
 
 impl State {
@@ -48,17 +53,29 @@ impl State {
     }
 
     /// Runs an operation that changes nothing.
-    pub(crate) fn query(&self, request: &Request) -> Result<ResponseOp, Refusal> {
+    pub(crate) fn query(&self, request: &Request, caller: &Caller) -> Result<ResponseOp, Refusal> {
         self.require_complete()?;
+        self.accounts.rights(caller)?.request(request, &self.keys)?;
         match request {
             Request::Range(range) if range.range_end.is_empty() => self.keys.read(range).map(Into::into),
             _ => txn::execute(&mut self.keys.clone(), &self.leases, request, MAX_READ_RESPONSE_BYTES),
         }
     }
 
-    pub(super) fn apply(&mut self, change: &Kind, quota: u64) -> Result<Option<ResponseOp>, Refusal> {
-        if !matches!(change, Kind::Import(_) | Kind::Announce(_) | Kind::NewEpoch(_) | Kind::Alarm(_)) {
+    pub(super) fn apply(
+        &mut self,
+        change: &Kind,
+        caller: &Caller,
+        quota: u64,
+    ) -> Result<Option<ResponseOp>, Refusal> {
+        if !matches!(
+            change,
+            Kind::Import(_) | Kind::Announce(_) | Kind::NewEpoch(_) | Kind::Alarm(_) | Kind::Reserve(_)
+        ) {
             self.require_complete()?;
+        }
+        if self.accounts.is_enabled {
+            self.accounts.authorize(caller, change, &self.keys)?;
         }
         if needs_space(change) && (self.bytes() >= quota || !self.alarms.is_empty()) {
             return Err(NO_SPACE);
@@ -79,6 +96,12 @@ impl State {
                 self.alarms.insert(request.member, ());
             }
             Kind::Alarm(request) => drop(self.alarms.remove(&request.member)),
+            Kind::Auth(change) => {
+                if let Some(change) = &change.kind {
+                    self.accounts = Arc::new(self.accounts.changed(change)?);
+                }
+            }
+            Kind::Reserve(reservation) => self.reservations.change(reservation)?,
             Kind::Import(step) => {
                 let mut next = self.clone();
                 next.import(step)?;
@@ -124,15 +147,13 @@ impl State {
         Ok(())
     }
 
-    /// Records a member. After a restore or a recovery, it also raises the revision to the log index and compacts there. The new cluster may lack
+    /// Records a member. After a restore or a recovery, it also raises the revision and compacts there. The new cluster may lack
     /// writes that clients have seen, so their revisions must never be reused, and watches must fail instead of continuing in another history.
-    /// The index is high enough: the log continues above every index of all earlier clusters, and a revision takes at least one entry.
-    fn announce(&mut self, Announce { cluster, member }: &Announce) {
-        if self.cluster != *cluster && self.cluster != 0 {
-            self.members = CowMap::new();
+    fn announce(&mut self, Announce { cluster, member, short_revisions }: &Announce) {
+        if self.is_restored(*cluster) {
+            (self.members, self.reservations) = Default::default();
             if self.import == 0 {
-                let index = i64::try_from(self.index).unwrap_or(i64::MAX).min(MAX_REVISION);
-                self.keys.history.revision = index.max(self.keys.history.revision + 1);
+                self.keys.history.revision = self.revision_after_restore(*short_revisions);
                 self.keys.history.compacted = self.keys.history.revision;
             }
         }
@@ -145,6 +166,20 @@ impl State {
             self.members.remove(&former);
         }
         self.members.insert(member.id, Arc::new(member.clone()));
+        self.reservations.claim(member);
+    }
+
+    /// Whether the state is from another cluster than this one.
+    pub(crate) fn is_restored(&self, cluster: u64) -> bool {
+        self.cluster != cluster && self.cluster != 0
+    }
+
+    /// A restored log continues at the time in microseconds, so its index is above all earlier revisions, but Lua's JSON writes only 14 digits.
+    /// The short revision is high enough unless the lost cluster has averaged over 100,000 revisions per second since its own restore.
+    fn revision_after_restore(&self, is_short: bool) -> i64 {
+        let (index, next) =
+            (i64::try_from(self.index).unwrap_or(i64::MAX).min(MAX_REVISION), self.keys.history.revision + 1);
+        Some((index - SHORT_EPOCH) / 10).filter(|short| is_short && *short >= next).unwrap_or(index.max(next))
     }
 
     /// Applies one step of an import. The state may be half changed after an error, so the caller uses a clone.
@@ -165,6 +200,9 @@ impl State {
             self.keys.append(KeyValue { lease: if kv.is_deletion() { 0 } else { kv.lease }, ..kv.clone() });
         }
         step.leases.iter().try_for_each(|lease| self.grant(lease.id, lease.ttl))?;
+        if let Some(accounts) = &step.accounts {
+            self.accounts = Arc::new(self.accounts.merged(accounts)?);
+        }
         if step.revision == 0 {
             return Ok(());
         }

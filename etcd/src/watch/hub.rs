@@ -14,11 +14,13 @@ use synod::{Consistency, Status};
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
+use super::index::Index;
 use crate::replica::Replica;
 use crate::store::Store;
 use crate::store::history::History;
 use crate::store::range::KeyRange;
 use crate::store::view::{Subscription, View};
+use crate::wire::log::Accounts;
 
 /// With this many changes at once, the hub marks all watchers as behind instead of matching keys, so that its lock is never held for long.
 const MAX_MATCHED_CHANGES: usize = 1 << 14;
@@ -31,18 +33,23 @@ pub(super) type WatcherId = (u64, i64);
 pub(crate) struct Hub {
     watchers: Mutex<Watchers>,
     added: Notify,
-    subscription: Arc<Subscription>,
+    pub(crate) subscription: Arc<Subscription>,
 }
 
 #[derive(Default)]
-pub(super) struct Watchers {
+pub(crate) struct Watchers {
     /// Empty while nobody watches, so that it keeps no old records alive.
     pub(super) history: History,
+    pub(super) blocks: Arc<Index>,
+    /// As of `history`.
+    pub(super) accounts: Arc<Accounts>,
+    /// Whether `history` lacks its records until the next view, so that no watcher may read it.
+    is_released: bool,
     index: u64,
     of_keys: HashMap<Bytes, BTreeSet<WatcherId>>,
     of_ranges: BTreeMap<WatcherId, (Bytes, Bytes)>,
     /// Invariant: the number of ids in the two maps above.
-    pub(super) count: usize,
+    pub(crate) count: usize,
     inboxes: HashMap<u64, Inbox>,
     streams_opened: u64,
 }
@@ -110,7 +117,18 @@ impl Hub {
         self.added.notify_one();
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Watchers> {
+    /// Lets go of the history while a snapshot replaces it.
+    pub(crate) fn release(&self) {
+        let mut all = self.lock();
+        all.is_released = true;
+        let old = (std::mem::take(&mut all.history.records), std::mem::take(&mut all.blocks));
+        drop(all);
+        self.refresh();
+        // Freeing a whole state takes too long for a task.
+        tokio::task::spawn_blocking(move || drop(old));
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Watchers> {
         self.watchers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -129,7 +147,7 @@ impl Watchers {
     /// The new watcher isn't behind, so it gets the changes after `history.revision`.
     pub(super) fn add(&mut self, id: WatcherId, key: &Bytes, end: &Bytes, view: View) {
         if self.count == 0 {
-            (self.index, self.history) = (view.index, view.history);
+            self.adopt(view);
         } else {
             self.advance(view);
         }
@@ -152,7 +170,7 @@ impl Watchers {
         self.count -= 1;
         metrics::gauge!("synod_etcd_watchers").decrement(1);
         if self.count == 0 {
-            self.history = History::default();
+            (self.history, self.blocks) = Default::default();
         }
     }
 
@@ -170,18 +188,28 @@ impl Watchers {
 
     /// Takes the stream's next watcher that is behind, and its revision. It continues after `last`, so that all get their turn.
     pub(super) fn take_behind(&mut self, (stream, last): WatcherId) -> Option<(i64, i64)> {
-        let behind = &mut self.inboxes.get_mut(&stream)?.behind;
+        let behind = &mut self.inboxes.get_mut(&stream).filter(|_| !self.is_released)?.behind;
         let next =
             *behind.range(last..).map(|(id, _)| id).find(|id| **id != last).or(behind.keys().next())?;
         behind.remove_entry(&next)
     }
 
-    fn advance(&mut self, View { index, history }: View) {
-        if self.count == 0 || index <= self.index {
+    fn adopt(&mut self, View { index, history, accounts }: View) {
+        if history.swept != self.history.swept {
+            self.blocks = Arc::default();
+        }
+        (self.index, self.history, self.accounts) = (index, history, accounts);
+        if std::mem::take(&mut self.is_released) {
+            self.inboxes.values().for_each(|it| it.wake.notify_one());
+        }
+    }
+
+    fn advance(&mut self, view: View) {
+        if self.count == 0 || view.index < self.index || (view.index == self.index && !self.is_released) {
             return;
         }
         let first = self.history.revision + 1;
-        (self.index, self.history) = (index, history);
+        self.adopt(view);
         let mut keys: Vec<_> =
             self.history.since(first).take(MAX_MATCHED_CHANGES).map(|it| &it.kv.key).collect();
         let mut mark = |id: &WatcherId| mark(&mut self.inboxes, *id, first);

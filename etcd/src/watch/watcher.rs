@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use prost::Message as _;
 
+use super::index::Index;
 use crate::store::history::{History, KeyVersion};
 use crate::store::range::KeyRange;
 use crate::wire::watch::{Event, EventType, Filter, WatchCreateRequest};
 
 /// A response ends with the first revision that exceeds one of these. A revision is never split, except into fragments.
 pub(super) const BATCH_BYTES: usize = 256 << 10;
-const BATCH_RECORDS: usize = 4096;
+const BATCH_RECORDS: usize = 8192;
 
 pub(super) struct Watcher {
     pub(super) request: WatchCreateRequest,
@@ -34,23 +35,23 @@ impl Watcher {
     }
 
     /// The next events, which may be none. `None` if some are lost to a compaction.
-    pub(super) fn read(&mut self, history: &History) -> Option<Vec<Event>> {
+    pub(super) fn read(&mut self, history: &History, index: &Index) -> Option<Vec<Event>> {
         if self.next < history.swept.max(self.floor) {
             return None;
         }
         let (mut events, mut bytes, mut revision) = (Vec::new(), 0, self.next);
-        for (scanned, record) in history.since(self.next).enumerate() {
-            if record.kv.mod_revision > revision && (bytes >= BATCH_BYTES || scanned >= BATCH_RECORDS) {
-                self.next = record.kv.mod_revision;
-                return Some(events);
+        let is_complete = index.walk(history, (self.next, self.keys()), |record, effort| {
+            let is_next_revision = std::mem::replace(&mut revision, record.kv.mod_revision) < revision;
+            if is_next_revision && (bytes >= BATCH_BYTES || effort >= BATCH_RECORDS) {
+                return false;
             }
-            revision = record.kv.mod_revision;
             if let Some(event) = self.event(history, record) {
                 bytes += event.encoded_len();
                 events.push(event);
             }
-        }
-        self.next = self.next.max(history.revision + 1);
+            true
+        });
+        self.next = if is_complete { self.next.max(history.revision + 1) } else { revision };
         Some(events)
     }
 

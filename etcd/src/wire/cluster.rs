@@ -1,10 +1,11 @@
-//! The services `Cluster` and `Maintenance`.
+//! The services `Cluster` and `Maintenance`, and gRPC's `Health`.
 
 use super::kv::Header;
 
 enums! {
     AlarmAction { Get = "GET", Activate = "ACTIVATE", Deactivate = "DEACTIVATE", }
     AlarmType { None = "NONE", NoSpace = "NOSPACE", Corrupt = "CORRUPT", }
+    Serving { Unknown = "UNKNOWN", Yes = "SERVING", No = "NOT_SERVING", NoSuchService = "SERVICE_UNKNOWN", }
 }
 
 messages! {
@@ -17,6 +18,9 @@ messages! {
     }
     /// Stands for `MemberRemoveRequest` and `MemberPromoteRequest`.
     MemberId { id: u64 = 1, }
+    MemberAddRequest { peer_urls: Vec<String> = 1, is_learner: bool = 2, }
+    MemberAddResponse { header: Option<Header> = 1, new_member: Option<Member> = 2, members: Vec<Member> = 3, }
+    MemberUpdateRequest { id: u64 = 1, peer_urls: Vec<String> = 2, }
     MemberListRequest { linearizable: bool = 1, }
     /// Also the response to a removal or a promotion.
     MemberListResponse { header: Option<Header> = 1, members: Vec<Member> = 2, }
@@ -29,6 +33,11 @@ messages! {
     /// Also stands for `HashRequest`, which has no revision.
     HashRequest { revision: i64 = 1, }
     HashResponse { header: Option<Header> = 1, hash: u32 = 2, compact_revision: i64 = 3, }
+
+    SnapshotResponse { blob: Bytes = 3, }
+
+    HealthRequest { service: String = 1, }
+    HealthResponse { status: enum Serving = 1, }
 
     StatusResponse {
         header: Option<Header> = 1,

@@ -81,6 +81,9 @@ fn spelling(field: &str) -> &str {
         "raft_index" => "raftIndex",
         "raft_applied_index" => "raftAppliedIndex",
         "term" => "raftTerm",
+        "auth_revision" => "authRevision",
+        "perm_type" => "permType",
+        "new_member" => "member",
         field => field,
     }
 }

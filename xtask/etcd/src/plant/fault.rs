@@ -3,7 +3,7 @@
 synod_plant::faults! {
     /// A watcher that catches up skips the revision after each full response.
     SkipRevision = "skip-revision" breaks "events"
-        edit("watch::watcher::read", "self.next = record.kv.mod_revision;", "self.next = record.kv.mod_revision + 1;");
+        edit("watch::watcher::read", "{ revision }", "{ revision + 1 }");
     /// A request for progress is answered while a watcher is behind.
     EarlyProgress = "early-progress" breaks "progress"
         edit("watch::answer_progress", "all.is_any_behind(self.number)", "false");

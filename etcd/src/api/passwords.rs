@@ -1,0 +1,36 @@
+//! Hashes of passwords, with bcrypt as in etcd. Hashing blocks for tens of milliseconds.
+
+use bcrypt::{HashParts, Version};
+use ring::rand::{SecureRandom as _, SystemRandom};
+
+use crate::error::{NO_PASSWORD_USER, NO_RANDOM_BITS, PASSWORD_TOO_LONG, Refusal};
+use crate::wire::log::Password;
+
+/// bcrypt would ignore the rest.
+const MAX_BYTES: usize = 72;
+
+impl Password {
+    pub(crate) fn new(text: &str, cost: u32) -> Result<Self, Refusal> {
+        if text.len() > MAX_BYTES {
+            return Err(PASSWORD_TOO_LONG);
+        }
+        let hash = bcrypt::hash_with_salt(text, cost, random()?).or(Err(NO_PASSWORD_USER))?;
+        Self::with_hash(hash.format_for_version(Version::TwoA))
+    }
+
+    pub(super) fn with_hash(hash: String) -> Result<Self, Refusal> {
+        if !hash.is_ascii() || hash.parse::<HashParts>().is_err() {
+            return Err(NO_PASSWORD_USER);
+        }
+        Ok(Self { hash, token_key: random::<32>()?.to_vec().into() })
+    }
+
+    pub(super) fn matches(&self, text: &str) -> bool {
+        bcrypt::verify(text, &self.hash).unwrap_or(false)
+    }
+}
+
+pub(super) fn random<const N: usize>() -> Result<[u8; N], Refusal> {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).map(|()| bytes).or(Err(NO_RANDOM_BITS))
+}

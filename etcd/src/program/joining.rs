@@ -1,0 +1,109 @@
+//! Decides whether a node creates or joins a cluster, and whether it asks for a vote.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{anyhow, ensure};
+use synod::{CallError, Config, Node, NodeBuilder, Remote, Replica, Start, StartError, Tls, TlsMode};
+use synod_etcd::Etcd;
+use synod_etcd::internal::IsAddedAsLearner;
+
+use crate::flags::{ClusterState, Flags};
+use crate::markers::{LEARNER, Marker, RESTORED};
+
+/// The token of an etcd that has none.
+const DEFAULT_TOKEN: &str = "etcd-cluster";
+
+/// Whether a member has run here, or a backup was restored. A start that never found its cluster leaves only other files.
+pub(crate) fn has_data(directory: &Path) -> bool {
+    ["identity/peers.state", "snapshot/snapshot"].iter().any(|it| directory.join(it).exists())
+}
+
+pub(crate) async fn start(
+    builder: NodeBuilder<Etcd>,
+    flags: &Flags,
+    config: &Config,
+    peer_urls: Vec<String>,
+) -> anyhow::Result<Node<Replica<Etcd>>> {
+    let directory = config.data.as_deref().unwrap_or(Path::new(""));
+    let [learner, restored] = [LEARNER, RESTORED].map(|it| Marker::new(directory, it));
+    let own = flags
+        .members()
+        .get(flags.name.as_str())
+        .map(|it| &it.address)
+        .or(config.advertise.as_ref())
+        .unwrap_or(&config.listen);
+    let (restored_peers, is_new) = (restored.read()?, !has_data(directory));
+    ensure!(
+        restored_peers.as_deref() != Some(""),
+        "a restore into {} has failed; repeat it, or empty the directory",
+        directory.display()
+    );
+    let seeds = match &restored_peers {
+        Some(peers) => Some(vec![peers.clone()]),
+        None if flags.initial_cluster_state == ClusterState::New => None,
+        None => Some(config.bootstrap.iter().filter(|it| *it != own).cloned().collect()),
+    };
+    // `etcdctl member add` prints no token, so a node that is told to join needs none.
+    let token = flags.initial_cluster_token.clone().filter(|it| it != DEFAULT_TOKEN);
+    let (unnamed, mut tls) = ((is_new && seeds.is_none()).then(String::new), None);
+    let builder = builder.options(|it| {
+        it.cluster_name = token.or(it.cluster_name.take()).or(unnamed);
+        tls.clone_from(&it.tls);
+    });
+    if let Some(seeds) = seeds.as_ref().filter(|it| is_new && !it.is_empty() && restored_peers.is_none()) {
+        match is_added_as_learner(seeds, tls, &IsAddedAsLearner(peer_urls)).await? {
+            true => learner.write("")?,
+            false => learner.remove()?,
+        }
+    }
+    let may_vote = learner.read()?.is_none();
+    let builder = builder.options(|it| it.votes &= may_vote);
+    let started = match seeds {
+        None => builder.bootstrap(&config.bootstrap).await,
+        Some(seeds) => {
+            builder.start(if seeds.is_empty() { Start::Existing } else { Start::join(seeds) }).await
+        }
+    };
+    let node = started.map_err(|error| match error {
+        StartError::Missing(_) => anyhow!("this node has no data, so --initial-cluster-state existing needs the other members in --initial-cluster"),
+        error => error.into(),
+    })?;
+    restored.remove()?;
+    if !may_vote {
+        tokio::spawn(remove_after_promotion(node.clone(), learner));
+    }
+    Ok(node)
+}
+
+async fn is_added_as_learner(
+    seeds: &[String],
+    tls: Option<Tls>,
+    query: &IsAddedAsLearner,
+) -> anyhow::Result<bool> {
+    loop {
+        // Connect anew each time, because a client stays with the first cluster that it meets.
+        let remote = match tls.clone().filter(|it| it.mode() != TlsMode::Allow) {
+            Some(tls) => Remote::connect_tls(tls, seeds),
+            None => Remote::connect(seeds),
+        };
+        match remote.client::<Etcd>().ask(query).await {
+            // Release 2078c7b4 doesn't know the query. The join itself reports any other refusal.
+            Err(CallError::Refused(_)) => return Ok(false),
+            Err(error @ (CallError::Unavailable(_) | CallError::Unknown(_))) => {
+                tracing::warn!("can't join the cluster yet: {error}")
+            }
+            answer => return Ok(answer?),
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// A voter must get its vote back after a repair.
+async fn remove_after_promotion(node: Node<Replica<Etcd>>, learner: Marker) {
+    let id = node.identity().id;
+    node.wait_for_members(|it| it.votes(id)).await;
+    if let Some(Err(error)) = node.members().votes(id).then(|| learner.remove()) {
+        tracing::warn!("{error:#}");
+    }
+}

@@ -1,0 +1,82 @@
+//! Finds a watcher's changes in a long backlog without reading all the others.
+//!
+//! The history is divided into blocks of equally many records. The first watcher that passes a block sorts it by key, and each further one needs
+//! only a binary search there. Writes pay nothing for this.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::store::history::{History, KeyVersion, Position};
+use crate::store::range::KeyRange;
+
+const BLOCK_RECORDS: u16 = 4096;
+/// A search in a block takes about as long as reading this many records.
+const SEARCH_EFFORT: usize = 32;
+
+/// The blocks that watchers have passed, by their first position. It keeps their records alive, so it must be dropped after a sweep.
+#[derive(Default)]
+pub(super) struct Index(Mutex<HashMap<Position, Arc<Block>>>);
+
+struct Block {
+    by_key: Vec<Arc<KeyVersion>>,
+    end: Position,
+}
+
+impl Index {
+    /// Passes records from this revision on to `visit`, in order, until that returns false. It leaves out only records of other keys. `visit`
+    /// also gets the effort so far, in records. Returns whether the history has ended.
+    pub(super) fn walk(
+        &self,
+        history: &History,
+        (revision, keys): (i64, KeyRange<'_>),
+        mut visit: impl FnMut(&KeyVersion, usize) -> bool,
+    ) -> bool {
+        let (mut records, mut effort) = (history.from((revision, 0)), 0);
+        while let Some(record) = records.next() {
+            if !visit(record, effort) {
+                return false;
+            }
+            effort += 1;
+            if let Some(block) = self.block(history, record, &mut effort) {
+                if !block.find(keys).into_iter().all(|it| visit(it, effort)) {
+                    return false;
+                }
+                records = history.from(block.end);
+            }
+        }
+        true
+    }
+
+    /// The other records of the block that begins with `first`, if one does, and it is complete.
+    fn block(&self, history: &History, first: &KeyVersion, effort: &mut usize) -> Option<Arc<Block>> {
+        let size = u64::from(BLOCK_RECORDS);
+        if first.sequence % size != 0
+            || history.since(history.revision).next()?.sequence < first.sequence + size
+        {
+            return None;
+        }
+        *effort += SEARCH_EFFORT;
+        if let Some(block) = self.lock().get(&first.position()) {
+            return Some(Arc::clone(block));
+        }
+        let mut by_key =
+            Vec::from_iter(history.from(first.position()).skip(1).take(BLOCK_RECORDS.into()).cloned());
+        let end = by_key.pop()?.position();
+        by_key.sort_unstable_by(|a, b| a.kv.key.cmp(&b.kv.key));
+        *effort += by_key.len();
+        Some(Arc::clone(self.lock().entry(first.position()).or_insert(Arc::new(Block { by_key, end }))))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<Position, Arc<Block>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Block {
+    fn find(&self, keys: KeyRange<'_>) -> Vec<&KeyVersion> {
+        let from_first = self.by_key.iter().skip(self.by_key.partition_point(|it| it.kv.key < keys.key));
+        let mut found = Vec::from_iter(from_first.map(|it| &**it).take_while(|it| keys.contains(&it.kv.key)));
+        found.sort_unstable_by_key(|it| it.position());
+        found
+    }
+}
