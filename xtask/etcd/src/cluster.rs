@@ -1,6 +1,6 @@
 //! A cluster of etcd or of synod-etcd, and the faults that it can suffer. Nodes are numbered from 0.
 
-mod hosts;
+pub mod hosts;
 mod node;
 mod spec;
 mod tls;
@@ -195,7 +195,8 @@ impl Cluster {
         node.process.as_mut().context("the node is down")?.signal(signal)
     }
 
-    fn curl(&self, node: usize, path: &str, arguments: &[&str]) -> Result<String> {
+    /// The body of a successful response from the client port of a node.
+    pub fn curl(&self, node: usize, path: &str, arguments: &[&str]) -> Result<String> {
         let tls = Vec::from_iter(self.certificates.iter().flat_map(Certificates::client_flags));
         let tls = tls.iter().map(String::as_str);
         let arguments = Vec::from_iter(tls.chain(["--max-time", "10"]).chain(arguments.iter().copied()));

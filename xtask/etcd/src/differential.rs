@@ -1,5 +1,7 @@
 //! Sends the same seeded requests to three nodes and to a real etcd, and compares all that they answer.
 
+mod auth;
+mod backlog;
 mod coverage;
 mod endpoint;
 mod pair;
@@ -12,6 +14,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 use synod_etcd_check::cluster::{Cluster, Server, Spec};
+use synod_etcd_check::process::{name, step};
 use synod_etcd_check::{Run, Scenario};
 
 use self::pair::Pair;
@@ -23,6 +26,8 @@ const ROUND_REQUESTS: usize = 200;
 
 #[derive(clap::Args)]
 pub(crate) struct Differential {
+    /// Run only this part [default: all].
+    part: Option<Part>,
     /// Determines all requests.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -31,22 +36,48 @@ pub(crate) struct Differential {
     requests: u64,
 }
 
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Part {
+    /// Watches break in the middle of a backlog, and resume.
+    Backlog,
+    /// Each identity calls each method.
+    Auth,
+    /// Seeded requests to KV, Lease and Watch.
+    Seeded,
+}
+
 impl Scenario for Differential {
     fn run(&self, run: &Run) -> Result<()> {
-        let mut flags = vec![
-            format!("--max-request-bytes={MAX_REQUEST_BYTES}"),
-            format!("--max-txn-ops={MAX_OPERATIONS}"),
-            "--experimental-watch-progress-notify-interval=100ms".to_owned(),
-        ];
+        let parts = self.part.map_or(vec![Part::Backlog, Part::Auth, Part::Seeded], |only| vec![only]);
+        parts.into_iter().try_for_each(|part| step(&name(&part), || self.check(run, part)))
+    }
+}
+
+impl Differential {
+    fn check(&self, run: &Run, part: Part) -> Result<()> {
+        let mut flags = match part {
+            Part::Backlog => Vec::new(),
+            Part::Auth => vec!["--bcrypt-cost=4".to_owned()],
+            Part::Seeded => vec![
+                format!("--max-request-bytes={MAX_REQUEST_BYTES}"),
+                format!("--max-txn-ops={MAX_OPERATIONS}"),
+                "--experimental-watch-progress-notify-interval=100ms".to_owned(),
+            ],
+        };
         let spec = Spec { flags: flags.clone(), ..Spec::new(run.server()?, 3) };
         // In the sandbox's memory, because each request waits for the one before, and no node fails.
-        let mut tested = Cluster::start(Path::new("/dev/shm/nodes"), spec)?;
+        let mut tested = Cluster::start(&Path::new("/dev/shm").join(name(&part)), spec)?;
         flags.push("--unsafe-no-fsync".to_owned());
-        let etcd = Cluster::start(&run.directory.join("etcd"), Spec { flags, ..Spec::new(Server::Etcd, 1) })?;
+        let etcd =
+            Cluster::start(&run.directory.join(name(&part)), Spec { flags, ..Spec::new(Server::Etcd, 1) })?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
             let pair = Pair::connect(&tested.urls(), &etcd.url(0)?).await?;
-            compare(pair, Generator::new(self.seed), self.requests).await
+            match part {
+                Part::Backlog => backlog::compare(&pair, run.options.real_etcd).await,
+                Part::Auth => auth::compare(pair, &tested, run.options.real_etcd).await,
+                Part::Seeded => compare(pair, Generator::new(self.seed), self.requests).await,
+            }
         })?;
         tested.ensure_running()
     }

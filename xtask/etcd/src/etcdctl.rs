@@ -1,6 +1,6 @@
 //! What people do with etcdctl and curl: locks, elections, leases and the administration of a cluster.
 
-mod commands;
+pub(crate) mod commands;
 mod gateway;
 mod maintenance;
 mod members;
@@ -26,7 +26,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("the Lock service and etcdctl lock exclude each other", gateway::lock),
     ("the Election service and etcdctl elect take turns", gateway::election),
     ("an exhausted quota raises an alarm, and has a way out", maintenance::quota),
-    ("users, auth, snapshots and member add are refused", maintenance::refusals),
+    ("users and roles apply while auth is enabled", maintenance::users),
     ("move-leader reaches each node", members::move_leader),
     ("a learner is promoted, and removed", members::promote),
     ("member remove keeps the quorum", members::remove),

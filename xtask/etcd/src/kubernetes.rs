@@ -1,6 +1,6 @@
 //! An unmodified control plane of Kubernetes works on three nodes that suffer faults, also after an import from etcd.
 
-mod control_plane;
+pub(crate) mod control_plane;
 mod events;
 mod import;
 mod stream;

@@ -1,12 +1,14 @@
 //! `cargo xtask etcd`: runs etcd's real clients on synod-etcd, and compares it with etcd.
 
 mod bench;
+mod deployments;
 mod differential;
 mod etcdctl;
 mod histories;
 mod kubernetes;
 mod patroni;
 mod plant;
+mod resources;
 mod smoke;
 mod suites;
 
@@ -18,8 +20,17 @@ use synod_etcd_check::{Options, Scenario, execute};
 use xtask::Verdict;
 
 /// The scenarios that run if none is named.
-const ACCEPTANCE: &[&str] =
-    &["smoke", "kubernetes", "suites", "patroni", "etcdctl", "differential", "histories", "plant"];
+const ACCEPTANCE: &[&str] = &[
+    "smoke",
+    "kubernetes",
+    "suites",
+    "patroni",
+    "etcdctl",
+    "deployments",
+    "differential",
+    "histories",
+    "plant",
+];
 
 /// Runs one scenario, or all acceptance scenarios. Needs root. Logs go to target/etcd, and downloads to target/etcd-tools or
 /// $SYNOD_ETCD_TOOLS.
@@ -36,6 +47,8 @@ struct Cli {
 enum Task {
     /// Compare speed and memory with etcd's, in release builds. With --soak, check that they stay flat.
     Bench(bench::Bench),
+    /// Check the memory of a follower that installs a snapshot, and the CPU time of resuming watchers, in a release build.
+    Resources(resources::Resources),
     /// Write with etcdctl while the leader is killed, wiped, paused and partitioned.
     Smoke(smoke::Smoke),
     /// Run kube-apiserver and kube-controller-manager under faults, on a new cluster and after an import from etcd.
@@ -46,6 +59,8 @@ enum Task {
     Patroni(patroni::Patroni),
     /// Use locks, elections and leases, and administer the cluster, with etcdctl and curl.
     Etcdctl(etcdctl::Etcdctl),
+    /// Start servers as kubeadm, Debian and Bitnami do, and grow, restore, import and supervise clusters.
+    Deployments(deployments::Deployments),
     /// Send the same seeded requests to three nodes and to etcd, and compare the responses and the events.
     Differential(differential::Differential),
     /// Check what concurrent clients, watchers and lease holders see while nodes fail.
@@ -58,11 +73,13 @@ impl Task {
     fn scenario(&self) -> &dyn Scenario {
         match self {
             Self::Bench(it) => it,
+            Self::Resources(it) => it,
             Self::Smoke(it) => it,
             Self::Kubernetes(it) => it,
             Self::Suites(it) => it,
             Self::Patroni(it) => it,
             Self::Etcdctl(it) => it,
+            Self::Deployments(it) => it,
             Self::Differential(it) => it,
             Self::Histories(it) => it,
             Self::Plant(it) => it,

@@ -18,7 +18,7 @@ use pytest::{Outcomes, Suite};
 const EXCEPTIONS: &[(Suite, &str, &str)] = &[(
     Suite::Etcd3,
     "TestEtcd3::test_snapshot",
-    "a snapshot is a file of etcd's storage engine; backups are made with `synodctl backup`",
+    "it opens the snapshot with etcdctl, which reads only files of etcd's storage engine",
 )];
 
 #[derive(clap::Args)]

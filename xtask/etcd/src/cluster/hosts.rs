@@ -1,5 +1,6 @@
 //! The network namespaces of all clusters of a run, on one switch with this process. They end with the sandbox.
 
+use std::io::Write as _;
 use std::net::IpAddr;
 use std::path::Path;
 use std::process::Command;
@@ -7,6 +8,7 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context as _, Result};
 use synod_kit::output;
+use synod_kit::process::append;
 use synod_rig::network::{Family, Network};
 
 /// A link-layer address that no host has.
@@ -16,7 +18,7 @@ const NOWHERE: &str = "02:00:00:00:00:00";
 static NETWORK: Mutex<Option<(Network, u8)>> = Mutex::new(None);
 
 /// Adds a host, whose name is its address. The first call creates the switch, with its files in `directory`.
-pub(super) fn add(directory: &Path) -> Result<IpAddr> {
+pub fn add(directory: &Path) -> Result<IpAddr> {
     let mut guard = NETWORK.lock().unwrap_or_else(PoisonError::into_inner);
     let (network, number) = match &mut *guard {
         Some(existing) => existing,
@@ -30,11 +32,15 @@ pub(super) fn add(directory: &Path) -> Result<IpAddr> {
     *number = number.checked_add(1).filter(|it| *it < u8::MAX).context("all addresses are used")?;
     let address = Family::Ipv4.address(*number);
     network.add_host(&address.to_string())?;
-    network.assign([(address.to_string().as_str(), *number)]).map(|()| address)
+    network.assign([(address.to_string().as_str(), *number)])?;
+    for host in (2..=*number).map(|it| Family::Ipv4.address(it).to_string()) {
+        writeln!(append(&network.directory(&host).join("hosts"))?, "127.0.0.1 localhost")?;
+    }
+    Ok(address)
 }
 
 /// Runs a program on a host.
-pub(super) fn command(host: IpAddr, program: &Path) -> Result<Command> {
+pub fn command(host: IpAddr, program: &Path) -> Result<Command> {
     let guard = NETWORK.lock().unwrap_or_else(PoisonError::into_inner);
     Ok(guard.as_ref().context("there are no hosts")?.0.command(&host.to_string(), program))
 }

@@ -21,7 +21,7 @@ pub struct Certificates {
 
 impl Certificates {
     /// Clusters whose directories are siblings share their CA, so one client can reach both.
-    pub(super) fn issue(cluster: &Path, nodes: &[IpAddr]) -> Result<Self> {
+    pub fn issue(cluster: &Path, nodes: &[IpAddr]) -> Result<Self> {
         let (directory, authority) = (&cluster.join("tls"), cluster.with_file_name("ca"));
         if !authority.exists() {
             fs::create_dir_all(&authority)?;

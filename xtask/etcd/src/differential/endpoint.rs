@@ -44,7 +44,8 @@ pub(super) struct Raw(pub(super) Bytes);
 
 pub(super) struct Endpoint {
     pub(super) url: String,
-    client: Client,
+    /// The gateway gets its token too.
+    pub(super) client: Client,
 }
 
 impl Request {
@@ -68,8 +69,13 @@ impl Endpoint {
     }
 
     pub(super) async fn gateway(&self, method: Method, body: &Value) -> Result<Value> {
-        let (status, mut lines) = self.post(method.describe().1, body).await?;
-        let line = lines.next_line().await?.context("the response has no body")?;
+        self.first_line(method.describe().1, body).await
+    }
+
+    /// The gateway's first response, with the HTTP status.
+    pub(super) async fn first_line(&self, path: &str, body: &Value) -> Result<Value> {
+        let (status, mut lines) = self.post(path, body).await?;
+        let Some(line) = lines.next_line().await? else { return Ok(status.into()) };
         let mut fields: serde_json::Map<_, _> = serde_json::from_str(&line).context(line)?;
         // Debian builds etcd with a later gateway, which no longer repeats the message in this field.
         if fields.get("error") == fields.get("message") {
@@ -83,8 +89,12 @@ impl Endpoint {
     pub(super) async fn post(&self, path: &str, body: &Value) -> Result<(u16, Lines<BufReader<TcpStream>>)> {
         let (host, body) = (self.url.trim_start_matches("http://"), body.to_string());
         let mut socket = TcpStream::connect(host).await?;
-        let head =
-            format!("POST /v3/{path} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {}\r\n\r\n", body.len());
+        let token = &self.client.token;
+        let token = if token.is_empty() { String::new() } else { format!("Authorization: {token}\r\n") };
+        let head = format!(
+            "POST /v3/{path} HTTP/1.0\r\nHost: {host}\r\n{token}Content-Length: {}\r\n\r\n",
+            body.len()
+        );
         socket.write_all((head + &body).as_bytes()).await?;
         let mut lines = BufReader::new(socket).lines();
         let first = lines.next_line().await?.unwrap_or_default();

@@ -138,7 +138,7 @@ pub(super) fn number(value: Option<&Value>) -> i64 {
 }
 
 /// Ids and terms differ, but must be set in the same places.
-fn mask_headers(value: &mut Value) {
+pub(super) fn mask_headers(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(mask_headers),
         Value::Object(fields) => fields.iter_mut().for_each(|(name, value)| match name.as_str() {

@@ -86,7 +86,7 @@ pub(super) fn interrupt(mut job: Process) -> Result<()> {
 }
 
 /// The result must be an error with this text.
-pub(super) fn refused<T: std::fmt::Debug>(result: Result<T>, text: &str) -> Result<()> {
+pub(crate) fn refused<T: std::fmt::Debug>(result: Result<T>, text: &str) -> Result<()> {
     match result {
         Ok(output) => bail!("expected the error {text:?}, but got {output:?}"),
         Err(error) if format!("{error:#}").contains(text) => Ok(()),
@@ -95,6 +95,6 @@ pub(super) fn refused<T: std::fmt::Debug>(result: Result<T>, text: &str) -> Resu
 }
 
 /// The value at a JSON pointer.
-pub(super) fn field<'a>(value: &'a Value, pointer: &str) -> Result<&'a Value> {
+pub(crate) fn field<'a>(value: &'a Value, pointer: &str) -> Result<&'a Value> {
     value.pointer(pointer).with_context(|| format!("{value} has no {pointer}"))
 }

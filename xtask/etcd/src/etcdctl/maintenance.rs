@@ -1,9 +1,8 @@
-//! `etcdctl endpoint`, `alarm` and `defrag`, and the commands that synod-etcd refuses.
+//! `etcdctl endpoint`, `alarm`, `defrag`, `user`, `role` and `auth`.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use synod_etcd_check::process::eventually;
-use synod_kit::output;
 
 use super::commands::{Shell, field, refused};
 
@@ -57,21 +56,26 @@ pub(super) fn quota(shell: &mut Shell<'_>) -> Result<()> {
     shell.etcdctl(0, "endpoint health --cluster").map(drop)
 }
 
-/// Each error must say what to use instead.
-pub(super) fn refusals(shell: &mut Shell<'_>) -> Result<()> {
-    if shell.run.options.real_etcd {
-        println!("etcd has these commands, so the next check is skipped.");
-        return Ok(());
+pub(super) fn users(shell: &mut Shell<'_>) -> Result<()> {
+    for command in [
+        "--user=root:secret put app/key early",
+        "user add root:secret",
+        "user grant-role root root",
+        "user add app:secret",
+        "role add app",
+        "role grant-permission app --prefix readwrite app/",
+        "user grant-role app app",
+        "auth enable",
+        "--user=app:secret lock app/lock true",
+    ] {
+        shell.etcdctl(0, command)?;
     }
-    for command in ["user add root:secret", "role list", "auth enable", "--user=root:secret get key"] {
-        refused(shell.etcdctl(0, command), "use client certificates")?;
-    }
-    refused(shell.etcdctl(0, "member add new --peer-urls=http://127.0.0.1:2380"), "start the node")?;
-    let snapshot = shell.run.directory.join("snapshot.db");
-    let mut save = shell.command(0, "snapshot save")?;
-    refused(output(save.arg(&snapshot)), "synodctl backup")?;
-    ensure!(!snapshot.exists(), "a refused snapshot has left a file that looks like a backup");
-    Ok(())
+    shell.expect(1, "--user=app:secret get app/key", "early")?;
+    refused(shell.etcdctl(1, "--user=app:secret put other value"), "permission denied")?;
+    refused(shell.etcdctl(2, "--user=app:wrong get app/key"), "authentication failed")?;
+    refused(shell.etcdctl(2, "get app/key"), "user name is empty")?;
+    shell.etcdctl(0, "--user=root:secret auth disable")?;
+    (0..3).try_for_each(|node| shell.expect(node, "get app/key", "early"))
 }
 
 /// What all three members answer alike. etcdctl finds them in the member list.

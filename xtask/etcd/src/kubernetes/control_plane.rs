@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
-use synod_etcd_check::cluster::Cluster;
+use synod_etcd_check::cluster::{Certificates, Cluster};
 use synod_etcd_check::process::{eventually, fetch};
 use synod_etcd_check::tools;
 use synod_kit::{Process, output};
@@ -23,19 +23,7 @@ impl ControlPlane {
     /// `flags` are further arguments of the API server.
     pub(super) fn start(api: &Api, etcd: &Cluster, flags: &[String]) -> Result<Self> {
         let tls = etcd.certificates().context("the cluster has no TLS")?;
-        let mut server = api.command("kube-apiserver")?;
-        server.arg(format!("--etcd-servers={}", etcd.urls().join(",")));
-        for (flag, path) in [("cafile", &tls.ca), ("certfile", &tls.cert), ("keyfile", &tls.key)] {
-            server.arg(format!("--etcd-{flag}={}", path.display()));
-        }
-        server.args(API_SERVER_FLAGS);
-        server.args(["--advertise-address=10.0.0.1", "--service-account-key-file=signer.key"]);
-        let mut server = Process::start(server.args(flags), &api.directory.join("apiserver.log"))?;
-        eventually("the API server", || match server.ensure_running() {
-            Ok(()) => api.text("/readyz", &[]).map(|_| Ok(())),
-            Err(error) => Ok(Err(error)),
-        })??;
-
+        let server = start_api_server(api, &etcd.urls(), tls, flags)?;
         let mut manager = api.command("kube-controller-manager")?;
         manager.args(["--kubeconfig=kubeconfig", "--secure-port=0", "--leader-elect=false"]);
         manager.args(["--service-account-private-key-file=signer.key", "--kube-api-qps=200"]);
@@ -48,15 +36,37 @@ impl ControlPlane {
     }
 }
 
+/// Waits until it is ready.
+pub(crate) fn start_api_server(
+    api: &Api,
+    etcd: &[String],
+    tls: &Certificates,
+    flags: &[String],
+) -> Result<Process> {
+    let mut server = api.command("kube-apiserver")?;
+    server.arg(format!("--etcd-servers={}", etcd.join(",")));
+    for (flag, path) in [("cafile", &tls.ca), ("certfile", &tls.cert), ("keyfile", &tls.key)] {
+        server.arg(format!("--etcd-{flag}={}", path.display()));
+    }
+    server.args(API_SERVER_FLAGS);
+    server.args(["--advertise-address=10.0.0.1", "--service-account-key-file=signer.key"]);
+    let mut server = Process::start(server.args(flags), &api.directory.join("apiserver.log"))?;
+    eventually("the API server", || match server.ensure_running() {
+        Ok(()) => api.text("/readyz", &[]).map(|_| Ok(())),
+        Err(error) => Ok(Err(error)),
+    })??;
+    Ok(server)
+}
+
 /// An administrator's access to the API server. It stays valid when the control plane restarts.
-pub(super) struct Api {
+pub(crate) struct Api {
     /// For credentials and logs.
     pub(super) directory: PathBuf,
 }
 
 impl Api {
     /// Writes the credentials.
-    pub(super) fn create(directory: &Path) -> Result<Self> {
+    pub(crate) fn create(directory: &Path) -> Result<Self> {
         fs::create_dir_all(directory)?;
         output(Command::new("openssl").current_dir(directory).args(["genrsa", "-out", "signer.key"]))?;
         write_credentials(directory, URL, TOKEN)?;
@@ -69,7 +79,7 @@ impl Api {
         Ok(kubectl)
     }
 
-    pub(super) fn get(&self, path: &str) -> Result<Value> {
+    pub(crate) fn get(&self, path: &str) -> Result<Value> {
         Ok(serde_json::from_str(&self.text(path, &[])?)?)
     }
 
@@ -84,7 +94,7 @@ impl Api {
     }
 
     /// Repeats a `POST` until the object exists, and returns the object.
-    pub(super) fn create_object(&self, collection: &str, object: &Value) -> Result<Value> {
+    pub(crate) fn create_object(&self, collection: &str, object: &Value) -> Result<Value> {
         let path = format!("{collection}/{}", text(object, "/metadata/name")?);
         eventually(&path, || match self.send("POST", collection, object) {
             Err(error) if is_refusal(&error, "AlreadyExists") => self.get(&path),
@@ -129,7 +139,7 @@ pub(super) fn is_refusal(error: &anyhow::Error, reason: &str) -> bool {
 }
 
 /// The string at a JSON pointer.
-pub(super) fn text<'a>(value: &'a Value, pointer: &str) -> Result<&'a str> {
+pub(crate) fn text<'a>(value: &'a Value, pointer: &str) -> Result<&'a str> {
     value
         .pointer(pointer)
         .and_then(Value::as_str)
@@ -142,6 +152,6 @@ pub(super) fn version(object: &Value) -> Result<u64> {
 }
 
 /// The objects of a list.
-pub(super) fn items(list: &Value) -> Result<&Vec<Value>> {
+pub(crate) fn items(list: &Value) -> Result<&Vec<Value>> {
     list.get("items").and_then(Value::as_array).context("this is no list")
 }
