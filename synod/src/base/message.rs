@@ -230,7 +230,7 @@ pub(crate) struct Description {
     /// See [`Claim`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) serving_since: Option<u64>,
-    /// Empty if the cluster has no name. Earlier releases don't send this field.
+    /// Empty if the cluster has no name. `None` if the node doesn't know, as after an upgrade or a restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cluster_name: Option<String>,
 }

@@ -73,7 +73,10 @@ impl Joiner {
             response?
         } else {
             // Nothing is stored before a cluster has answered, so that a wrong address has no consequences.
-            let name = self.find(bound).await?;
+            let read = move || directory.record.name_cluster(None).map(|name| (directory, name));
+            let former_name;
+            (directory, former_name) = environment.blocking(read).await?;
+            let name = self.find(bound, former_name.as_ref()).await?;
             let joining = self.joining.clone();
             let prepare = move || {
                 directory.prepare_join()?;
@@ -85,7 +88,9 @@ impl Joiner {
             // Until the node has an id, it belongs to no cluster. So it follows its seeds into a recovered or restored one.
             loop {
                 match self.insist(&request, || self.cluster.forget_outdated_cluster()).await? {
-                    response if response.is_temporary() => drop(self.find(bound).await?),
+                    response if response.is_temporary() => {
+                        drop(self.find(bound, former_name.as_ref()).await?)
+                    }
                     response => break response,
                 }
             }
@@ -112,8 +117,13 @@ impl Joiner {
         }
     }
 
-    /// Waits until a cluster answers, and checks that this node fits it. Returns the cluster's name.
-    async fn find(&self, bound: &BoundNode) -> Result<Option<String>, StartError> {
+    /// Waits until a cluster answers, and checks that this node fits it. Returns the cluster's name. A repaired node may
+    /// return under its `former_name`, whatever its options say now.
+    async fn find(
+        &self,
+        bound: &BoundNode,
+        former_name: Option<&String>,
+    ) -> Result<Option<String>, StartError> {
         let mut retry = Retry::forever();
         loop {
             while self
@@ -128,8 +138,10 @@ impl Joiner {
                 match answer {
                     Response::Description(it) if it.id.is_some() => {
                         return match it.name_conflict(bound.options.cluster_name.as_deref()) {
-                            Some(why) => Err(StartError::Refused(format!("its peer {why}"))),
-                            None => Ok(it.cluster_name),
+                            Some(why) if it.cluster_name.as_ref() != former_name => {
+                                Err(StartError::Refused(format!("its peer {why}")))
+                            }
+                            _ => Ok(it.cluster_name),
                         };
                     }
                     // Release 9fda05c doesn't know the request, and the join itself will report a lack of permission.

@@ -192,12 +192,12 @@ impl BoundNode {
                 parts.record.names()?,
                 parts.record.initial_cluster()?,
                 Lineage::load(&parts.record.identity)?,
-                parts.record.name_cluster(name)?,
+                parts.record.name_cluster(name.or(parts.is_unused.then(String::new)))?,
             );
             Ok((parts, trace.transpose()?, peers))
         };
         let (parts, trace, (names, initial_cluster, lineage, name)) = self.environment.blocking(open).await?;
-        self.options.cluster_name = Some(name);
+        self.options.cluster_name = name;
         parts.monitor.volume.fit(&mut self.options);
         let tcp = self.tcp_options(identity, (store, incarnation), &lineage);
         let network =

@@ -145,12 +145,10 @@ impl NodeRecord {
         self.set(INITIAL_CLUSTER, Some(initial_cluster))
     }
 
-    /// Stores the cluster's name, unless it is missing or empty. Returns the name that is stored then.
-    pub(crate) fn name_cluster(&mut self, name: Option<String>) -> Result<String, StoreError> {
-        match name.filter(|it| !it.is_empty()) {
-            Some(name) => self.set(CLUSTER_NAME, Some(&name)).map(|()| name),
-            None => self.identity.get(CLUSTER_NAME).map(Option::unwrap_or_default),
-        }
+    /// Stores the cluster's name, but replaces none by the empty one. Returns the name that is stored then.
+    pub(crate) fn name_cluster(&mut self, name: Option<String>) -> Result<Option<String>, StoreError> {
+        let name = name.clone().filter(|it| !it.is_empty()).or(self.identity.get(CLUSTER_NAME)?).or(name);
+        self.set(CLUSTER_NAME, name.as_ref()).map(|()| name)
     }
 
     pub(crate) fn names(&self) -> Result<HostNames, StoreError> {
