@@ -140,7 +140,10 @@ async fn writes_need_a_quorum_with_room_and_everything_else_goes_on() {
         until_async(async || cluster.leader().await != first).await;
         assert_eq!(write().await, Ok(1));
 
-        disks[cluster.leader().await].set_full(true);
+        let second = cluster.leader().await;
+        disks[second].set_full(true);
+        // Its successor may take a write from the reserve before it learns of that disk.
+        until_async(async || cluster.leader().await != second).await;
         until_async(async || matches!(write().await, Err(CallError::DiskFull(_)))).await;
         assert_eq!(remote.registers().set("key", "value").await, Err(ChangeError::DiskFull));
         assert!(cluster.node(first).read(Consistency::Linearizable, |it| it.0.len()).await.unwrap() >= 1);
