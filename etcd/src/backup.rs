@@ -25,6 +25,7 @@ use tonic::Status;
 use crate::app::Etcd;
 use crate::error::SLOW_READER;
 use crate::store::state::State;
+use crate::wire::kv::Header;
 
 const MAGIC: [u8; 8] = *b"synodetc";
 const BLOCK_BYTES: u64 = 512;
@@ -59,11 +60,11 @@ fn write(state: &State, out: impl Write) -> io::Result<()> {
     out.0.flush()
 }
 
-/// Reads and verifies such a file, and also returns its revision. `None` if it is a file of another kind. This blocks.
+/// Reads and verifies such a file, and also returns its cluster and its revision. `None` if it is a file of another kind. This blocks.
 ///
 /// # Errors
 /// If it can't be read, or is damaged.
-pub fn read_snapshot(path: &Path) -> io::Result<Option<(Etcd, i64)>> {
+pub fn read_snapshot(path: &Path) -> io::Result<Option<(Etcd, Header)>> {
     let (mut file, mut magic) = (File::open(path)?, Vec::new());
     (&file).take(MAGIC.len() as u64).read_to_end(&mut magic)?;
     if magic != MAGIC {
@@ -85,8 +86,9 @@ pub fn read_snapshot(path: &Path) -> io::Result<Option<(Etcd, i64)>> {
     file.read_exact(&mut length)?;
     file.seek(SeekFrom::Start(MAGIC.len() as u64))?;
     let state = State::read_from(&mut file.take(u64::from_le_bytes(length)))?;
-    let revision = state.keys.history.revision;
-    Ok(Some((Etcd(state.into()), revision)))
+    let header =
+        Header { cluster_id: state.cluster, revision: state.keys.history.revision, ..Header::default() };
+    Ok(Some((Etcd(state.into()), header)))
 }
 
 impl<W: Write> Write for Hashed<W> {

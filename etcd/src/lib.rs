@@ -26,6 +26,7 @@ pub mod internal {
     pub use crate::app::IsAddedAsLearner;
     pub use crate::backup::read_snapshot;
     pub use crate::import::client::Client;
+    pub use crate::replica::short_cluster_id;
     pub use crate::server::Monitoring;
     pub use crate::wire::json::Json;
     pub use crate::wire::{auth::*, cluster::*, kv::*, lease::*, log, recipes::*, watch::*};

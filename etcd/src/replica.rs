@@ -102,15 +102,12 @@ impl<A: Embed> AnyNode for (Node<synod::Replica<A>>, Client<A>) {
 
 impl Replica {
     pub(crate) fn new<A: Embed>(node: &Node<synod::Replica<A>>, options: Options) -> Self {
-        let cluster = node.identity().cluster.0;
         Self {
             node: Box::new((node.clone(), node.client().with_timeout(options.request_timeout))),
             options,
             admin: node.admin(),
             status: node.handle().watch(),
-            cluster_id: u64::try_from((cluster >> 64) ^ (cluster & u128::from(u64::MAX)))
-                .unwrap_or_default()
-                .max(1),
+            cluster_id: short_cluster_id(node.identity().cluster.0),
             member_id: node.identity().id.get(),
             node_id: node.identity().id.get(),
             accounts: watch::Sender::default(),
@@ -286,4 +283,9 @@ impl Replica {
             _ => TIMED_OUT.into(),
         }
     }
+}
+
+/// The id under which etcd's clients know a cluster.
+pub fn short_cluster_id(id: u128) -> u64 {
+    u64::try_from((id >> 64) ^ (id & u128::from(u64::MAX))).unwrap_or_default().max(1)
 }

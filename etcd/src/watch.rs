@@ -19,7 +19,7 @@ use tonic::Status;
 
 use self::hub::Hub;
 use self::watcher::{BATCH_BYTES, Watcher};
-use crate::error::Refusal;
+use crate::error::{NEEDS_USER, Refusal, USER_EMPTY};
 use crate::replica::Replica;
 use crate::store::Store;
 use crate::store::view::View;
@@ -50,6 +50,8 @@ struct WatchStream {
     owes_progress: bool,
     /// Some watchers are still behind, but the connection and its other requests must run first.
     owes_turn: bool,
+    /// Authentication was enabled after the stream was opened without a user.
+    needs_user: bool,
     ready: VecDeque<WatchResponse>,
 }
 
@@ -79,6 +81,10 @@ pub(crate) fn serve(
                 () = this.wake.notified() => this.deliver(),
                 _ = ticks.tick() => this.notify_quiet_watchers(),
             }
+            if this.needs_user {
+                // After this error, a client with a password connects again with a token, and resumes its watchers.
+                return Err(NEEDS_USER.into());
+            }
             this.answer_progress();
         }
     });
@@ -102,6 +108,7 @@ impl WatchStream {
             last_served: 0,
             owes_progress: false,
             owes_turn: false,
+            needs_user: false,
             ready,
         }
     }
@@ -230,6 +237,10 @@ impl WatchStream {
         let keys = watcher.keys();
         if let Err(denial) = accounts.rights_of(&self.caller.name).and_then(|it| it.read(keys.key, keys.end))
         {
+            if denial == USER_EMPTY {
+                self.needs_user = true;
+                return None;
+            }
             self.remove(id);
             self.ready.push_back(WatchResponse {
                 canceled: true,

@@ -160,9 +160,28 @@ async fn a_watcher_outlasts_its_password_but_not_its_permission() {
     assert_eq!(watch.revisions_through(root.put("d", "").await).await, [2]);
     change(&root, "RoleDelete", RoleRequest { role: "app".to_owned(), ..RoleRequest::default() }).await;
     root.put("d", "").await;
-    for ended in [watch.next().await.unwrap(), anonymous.next().await.unwrap()] {
-        assert!(ended.canceled && ended.events.is_empty(), "{ended:?}");
+    let ended = watch.next().await.unwrap();
+    assert!(ended.canceled && ended.events.is_empty(), "{ended:?}");
+    assert_refused(anonymous.next().await, "open the stream again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_client_keeps_its_lease_until_it_loses_its_permission() {
+    let members = Members::one().await;
+    protect(members.at(0)).await;
+    let (root, app) = (log_in(members.at(0), "root").await, log_in(members.at(0), "app").await);
+    app.lease("a", 1, 60).await;
+    let (requests, mut queue) = tokio::sync::mpsc::unbounded_channel();
+    let outgoing = futures_util::stream::poll_fn(move |cx| queue.poll_recv(cx));
+    let mut responses =
+        app.client.streaming::<_, Done>("/etcdserverpb.Lease/LeaseKeepAlive", outgoing).await.unwrap();
+    for method in ["UserChangePassword", "UserDelete"] {
+        requests.send(LeaseId { id: 1 }).unwrap();
+        responses.message().await.unwrap().unwrap();
+        change(&root, method, password("app")).await;
     }
+    requests.send(LeaseId { id: 1 }).unwrap();
+    assert_refused(responses.message().await, DENIED);
 }
 
 #[tokio::test(start_paused = true)]

@@ -53,3 +53,22 @@ fn the_manual_has_the_table_of_flags() {
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/etcd-flags.md")).unwrap();
     assert!(manual.contains(&table), "copy the output of `synod-etcd flags` into docs/etcd-flags.md");
 }
+
+#[test]
+fn no_empty_cluster_follows_a_failed_restore() {
+    for flags in ["", "--cacert x -w table", "--unknown", "--initial-cluster a=http://a:1,default=http://b:1"]
+    {
+        let directory = tempfile::tempdir().unwrap();
+        let run = |arguments: &str| {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_synod-etcd"));
+            command.args(arguments.split_whitespace()).arg("--data-dir=data").current_dir(&directory);
+            String::from_utf8(command.output().unwrap().stderr).unwrap()
+        };
+        assert_eq!(
+            run(&format!("snapshot restore missing {flags}")).contains("cannot restore"),
+            flags != "--unknown"
+        );
+        let error = run("--listen-client-urls http://127.0.0.1:0 --listen-peer-urls http://127.0.0.1:0");
+        assert!(error.contains("repeat it, or empty the directory"), "{flags}: {error}");
+    }
+}

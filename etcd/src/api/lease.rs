@@ -14,6 +14,7 @@ use crate::wire::kv::{Done, Empty};
 use crate::wire::lease::{
     LeaseGrantRequest, LeaseId, LeaseLeasesResponse, LeaseResponse, LeaseTimeToLiveRequest,
 };
+use crate::wire::log::Caller;
 
 /// Shorter TTLs are raised to this, as in etcd with its default election timeout.
 const MIN_TTL: i64 = 2;
@@ -46,8 +47,15 @@ impl Api {
 
     /// Renews a lease for each request. The response has a TTL of zero if the lease doesn't exist.
     pub(crate) fn lease_keep_alive(self: Arc<Self>, requests: Messages<LeaseId>) -> Messages<LeaseResponse> {
-        let renew =
-            move |LeaseId { id }| Arc::clone(&self).ask(TimeToLive { id, renew: true, with_keys: false });
+        let mut api = self;
+        let renew = move |LeaseId { id }| {
+            let renewal = Arc::clone(&api).ask(TimeToLive { id, renew: true, with_keys: false });
+            // Check the token only once, because a new password must not end the leases of running clients.
+            if api.caller.stamp != 0 {
+                api = api.for_caller(Caller { stamp: 0, ..Caller::clone(&api.caller) });
+            }
+            renewal
+        };
         requests
             .map_ok(renew)
             .try_buffered(PIPELINE)

@@ -50,6 +50,8 @@ impl Api {
         let (known, state) = (known.ok_or(UNKNOWN_ENUM)?, self.state(Consistency::Linearizable).await?);
         if known.0 != AlarmAction::Get {
             state.accounts.rights(&self.caller)?.root()?;
+        } else if self.caller.stamp != 0 {
+            state.accounts.rights(&self.caller)?;
         }
         let changed = AlarmMember { member: request.member, alarm: request.alarm };
         let alarms = match known {
@@ -104,15 +106,12 @@ impl Api {
     }
 
     /// Sends this member's state. As in etcd, that works without a quorum.
-    pub(crate) fn snapshot(self: Arc<Self>, _: Messages<Empty>) -> Messages<SnapshotResponse> {
-        let chunks = async move {
-            let state = self.state(self.replica.freshest().await).await?;
-            state.require_complete()?;
-            state.accounts.rights(&self.caller)?.root()?;
-            let turn = Arc::clone(&self.snapshots).try_acquire_owned().or(Err(TOO_MANY_REQUESTS))?;
-            Ok::<_, Status>(crate::backup::send(state, turn))
-        };
-        stream::once(chunks).try_flatten().map_ok(|blob| SnapshotResponse { blob }).boxed()
+    pub(crate) async fn snapshot(self: Arc<Self>, _: Empty) -> Result<Messages<SnapshotResponse>, Status> {
+        let state = self.state(self.replica.freshest().await).await?;
+        state.require_complete()?;
+        state.accounts.rights(&self.caller)?.root()?;
+        let turn = Arc::clone(&self.snapshots).try_acquire_owned().or(Err(TOO_MANY_REQUESTS))?;
+        Ok(crate::backup::send(state, turn).map_ok(|blob| SnapshotResponse { blob }).boxed())
     }
 
     /// As in etcd, gRPC's health doesn't depend on a quorum, so that it can serve as a liveness probe.

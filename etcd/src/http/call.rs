@@ -20,7 +20,7 @@ use crate::api::outbox::LARGE_BYTES;
 use crate::api::service::{Api, Health, Messages};
 use crate::error::{NO_LEADER, PERMISSION_DENIED, STOPPED};
 use crate::wire::json::Json;
-use crate::wire::kv::ResponseOp;
+use crate::wire::kv::{Empty, ResponseOp};
 
 /// How long a client may take to send the only message of a request.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -77,6 +77,16 @@ impl Call {
         })
     }
 
+    /// Like [`streaming`](Self::streaming), but a refusal has an HTTP status, so that no script takes it for the file.
+    pub(super) fn download<R, F>(self, method: fn(Arc<Api>, Empty) -> F) -> Responding
+    where
+        R: Message + Json + 'static,
+        F: Future<Output = Result<Messages<R>, Status>> + Send + 'static,
+    {
+        let encoding = self.encoding;
+        self.run(method, move |responses| Ok(encoding.respond(responses)))
+    }
+
     fn run<Q, R: 'static, F>(
         self,
         method: fn(Arc<Api>, Q) -> F,
@@ -115,10 +125,7 @@ impl Call {
         let responses = while_healthy(&api, requires_leader, method(Arc::clone(&api), requests));
         counted.set(Code::Ok);
         let responses = responses.inspect_err(move |error| counted.set(error.code()));
-        Box::pin(std::future::ready(match encoding {
-            Encoding::Grpc => grpc::respond(responses),
-            Encoding::Json => gateway::respond(responses),
-        }))
+        Box::pin(std::future::ready(encoding.respond(responses.boxed())))
     }
 
     /// Sends an error. For JSON, it first reads the rest of the request: over HTTP/2, an earlier response resets the stream, and curl 7.88 then
@@ -144,6 +151,13 @@ impl Call {
 }
 
 impl Encoding {
+    fn respond<R: Message + Json + 'static>(self, responses: Messages<R>) -> Response {
+        match self {
+            Self::Grpc => grpc::respond(responses),
+            Self::Json => gateway::respond(responses),
+        }
+    }
+
     fn respond_once(self, response: &(impl Message + Json)) -> Result<Response, Status> {
         match self {
             Self::Grpc => grpc::respond_once(response),

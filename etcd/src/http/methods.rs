@@ -77,7 +77,7 @@ pub(super) const METHODS: &[Method] = methods! {
         HashKV "maintenance/hashkv": ReadOnly, |it| it.unary(Api::hash);
         Hash "maintenance/hash": ReadOnly, hash;
         MoveLeader "maintenance/transfer-leadership": Admin, |it| it.unary(Api::move_leader);
-        Snapshot "maintenance/snapshot": Admin, |it| it.streaming(Api::snapshot);
+        Snapshot "maintenance/snapshot": Admin, |it| it.download(Api::snapshot);
     }
     "etcdserverpb.Auth" {
         Authenticate "auth/authenticate": ReadOnly, |it| it.unary(Api::authenticate);

@@ -16,6 +16,7 @@ use super::call::Responding;
 use super::listener::Port;
 use super::scrape;
 use crate::api::service::{Api, ETCD_VERSION};
+use crate::error::NO_LEADER;
 
 const LIVE: &[&str] = &["serializable_read"];
 const READY: &[&str] = &["data_corruption", "serializable_read", "linearizable_read"];
@@ -123,6 +124,10 @@ impl Probes {
             self.text_of_node("/readyz").await?;
         }
         let api = self.api().ok_or(STARTING)?;
+        // The node's answer may come from its cache.
+        if check == "linearizable_read" && api.replica.status.borrow().leader.is_none() {
+            return Err(NO_LEADER.1.to_owned());
+        }
         api.replica.read(Consistency::Stale, |_| ()).await.map_err(|it| it.message().to_owned())
     }
 

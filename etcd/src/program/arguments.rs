@@ -44,7 +44,12 @@ impl Arguments {
             settings.retain(|name, _| OWN.contains(&name.as_str()));
             let keys = config_file::read(path.as_ref())
                 .with_context(|| format!("cannot use {}", path.to_string_lossy()))?;
-            settings = keys.into_iter().map(|(name, value)| (name, value.into())).chain(settings).collect();
+            settings = keys
+                .into_iter()
+                .filter(|(name, _)| is_setting(name))
+                .map(|(name, value)| (name, value.into()))
+                .chain(settings)
+                .collect();
         }
         for (name, value) in settings.into_iter().filter(|(_, value)| !value.is_empty()) {
             this.add(command, &name, value)?;
@@ -58,7 +63,7 @@ impl Arguments {
         for (variable, value) in std::env::vars_os().filter(|(_, value)| !value.is_empty()) {
             let Some(rest) = variable.to_str().and_then(|it| it.strip_prefix("ETCD_")) else { continue };
             let name = rest.to_ascii_lowercase().replace('_', "-");
-            match Flag::find(command, &name).filter(|_| name != "version" && name != "help") {
+            match Flag::find(command, &name).filter(|_| is_setting(&name)) {
                 Some(flag) => settings.extend([(flag.main_name(&name), value)]),
                 None => unknown.push(format!("ETCD_{rest}")),
             }
@@ -90,6 +95,10 @@ impl Arguments {
         }
         Ok(())
     }
+}
+
+fn is_setting(name: &str) -> bool {
+    !["version", "help", "h"].contains(&name)
 }
 
 /// Follows Go's package `flag`: a name has one or two dashes, a switch takes a value only after `=`, and the last repetition counts.
@@ -164,12 +173,14 @@ impl<'a> Flag<'a> {
     }
 }
 
-/// Reads Go's prefixes and underscores. A leading zero doesn't mean octal, because it doesn't in release 2078c7b4.
+/// Reads Go's prefixes and underscores, and the floats that Helm writes for large integers.
+/// A leading zero doesn't mean octal, because it doesn't in release 2078c7b4.
 fn integer(text: &str) -> Option<String> {
     let text = text.replace('_', "").to_ascii_lowercase();
     let prefixed = [("0x", 16), ("0o", 8), ("0b", 2)]
         .into_iter()
         .find_map(|(prefix, radix)| Some((text.strip_prefix(prefix)?, radix)));
     let (digits, radix) = prefixed.unwrap_or((&text, 10));
-    u64::from_str_radix(digits, radix).ok().map(|it| it.min(i64::MAX.unsigned_abs()).to_string())
+    let whole = u64::from_str_radix(digits, radix).map(|it| it.min(i64::MAX.unsigned_abs()).to_string());
+    whole.or_else(|_| text.parse().map(|it: f64| it.to_string())).ok()
 }

@@ -28,6 +28,8 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<(String, String)>> {
     let mut text = String::new();
     File::open(path)?.take(MAX_BYTES as u64 + 1).read_to_string(&mut text)?;
     ensure!(text.len() <= MAX_BYTES, "it is longer than 1 MiB");
+    // The parser refuses a tab after a key, which etcd accepts.
+    let text = text.replace(":\t", ": ");
     let parser = Parser::new_from_str(text.trim_start_matches('\u{feff}'));
     let leaves =
         Reader { parser, anchors: BTreeMap::new(), room: 16 * MAX_BYTES }.node(0)?.unwrap_or_default();
@@ -108,7 +110,7 @@ impl Reader<'_> {
     }
 }
 
-/// Interprets a scalar without quotes. Helm writes large integers with an exponent.
+/// Interprets a scalar without quotes. A duration in nanoseconds may have an exponent.
 fn plain(text: String) -> String {
     match text.parse::<f64>() {
         Ok(number) if text.contains("e+") => number.to_string(),

@@ -47,8 +47,8 @@ pub(crate) struct Flags {
     /// A node without data joins only a cluster with the same token.
     #[arg(long, value_name = "TOKEN")]
     pub(crate) initial_cluster_token: Option<String>,
-    /// Permit http://, or clients without a certificate, on other addresses than loopback. Whoever reaches such a port has full control until
-    /// authentication is enabled.
+    /// Permit http://, or clients without a certificate, on other addresses than loopback. Whoever reaches such a port has full control. Users and roles
+    /// protect only the client port.
     #[arg(long, visible_alias = "allow-plaintext")]
     pub(crate) allow_anonymous: bool,
     #[command(flatten)]
@@ -95,7 +95,7 @@ pub(crate) struct Flags {
     /// How long a simple token may be unused.
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     auth_token_ttl: u32,
-    /// The cost of bcrypt for new passwords.
+    /// The cost of bcrypt for new passwords. As in etcd, a value outside of 4 to 31 means the default.
     #[arg(long, value_name = "COST", default_value_t = Options::default().bcrypt_cost)]
     bcrypt_cost: u32,
     /// Serve JSON as well as gRPC [default: true]
@@ -145,8 +145,10 @@ impl Flags {
         options.max_watchers = self.max_watchers;
         options.retention = self.retention().context("--auto-compaction-retention")?;
         options.max_connections = self.max_connections.unwrap_or(options.max_connections);
-        (options.bcrypt_cost, options.certificates_name_users) =
-            (self.bcrypt_cost, self.tls.client_cert_auth);
+        (options.bcrypt_cost, options.certificates_name_users) = (
+            Some(self.bcrypt_cost).filter(|it| (4..=31).contains(it)).unwrap_or(options.bcrypt_cost),
+            self.tls.client_cert_auth,
+        );
         options.times_calls = self.metrics == "extensive";
         options.has_gateway = self.enable_grpc_gateway != Some(false);
         self.configure_tokens(&mut options).context("--auth-token")?;

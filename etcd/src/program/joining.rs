@@ -3,16 +3,17 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{anyhow, ensure};
-use synod::{CallError, Config, Node, NodeBuilder, Remote, Replica, Start, StartError, Tls, TlsMode};
+use anyhow::{Context as _, anyhow};
+use synod::{CallError, Config, Node, NodeBuilder, Remote, Replica, Start, StartError, TlsMode};
 use synod_etcd::Etcd;
-use synod_etcd::internal::IsAddedAsLearner;
+use synod_etcd::internal::{IsAddedAsLearner, short_cluster_id};
 
 use crate::flags::{ClusterState, Flags};
 use crate::markers::{LEARNER, Marker, RESTORED};
 
 /// The token of an etcd that has none.
 const DEFAULT_TOKEN: &str = "etcd-cluster";
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// Whether a member has run here, or a backup was restored. A start that never found its cluster leaves only other files.
 pub(crate) fn has_data(directory: &Path) -> bool {
@@ -33,28 +34,32 @@ pub(crate) async fn start(
         .map(|it| &it.address)
         .or(config.advertise.as_ref())
         .unwrap_or(&config.listen);
-    let (restored_peers, is_new) = (restored.read()?, !has_data(directory));
-    ensure!(
-        restored_peers.as_deref() != Some(""),
-        "a restore into {} has failed; repeat it, or empty the directory",
-        directory.display()
-    );
-    let seeds = match &restored_peers {
-        Some(peers) => Some(vec![peers.clone()]),
+    let (note, is_new) = (restored.read()?, !has_data(directory));
+    let failed =
+        || format!("a restore into {} has failed; repeat it, or empty the directory", directory.display());
+    let restore = note.as_ref().map(|it| it.split_once(' ').with_context(failed)).transpose()?;
+    let seeds = match restore {
+        Some((_, peers)) => Some(vec![peers.to_owned()]),
         None if flags.initial_cluster_state == ClusterState::New => None,
         None => Some(config.bootstrap.iter().filter(|it| *it != own).cloned().collect()),
     };
     // `etcdctl member add` prints no token, so a node that is told to join needs none.
     let token = flags.initial_cluster_token.clone().filter(|it| it != DEFAULT_TOKEN);
-    let (unnamed, mut tls) = ((is_new && seeds.is_none()).then(String::new), None);
+    let (unnamed, mut tls) = (seeds.is_none().then(String::new), None);
     let builder = builder.options(|it| {
         it.cluster_name = token.or(it.cluster_name.take()).or(unnamed);
         tls.clone_from(&it.tls);
     });
-    if let Some(seeds) = seeds.as_ref().filter(|it| is_new && !it.is_empty() && restored_peers.is_none()) {
-        match is_added_as_learner(seeds, tls, &IsAddedAsLearner(peer_urls)).await? {
-            true => learner.write("")?,
-            false => learner.remove()?,
+    if let Some(seeds) = seeds.as_ref().filter(|it| is_new && !it.is_empty()) {
+        // Connect anew for each attempt, because a client stays with the first cluster that it meets.
+        let connect = || match tls.clone().filter(|it| it.mode() != TlsMode::Allow) {
+            Some(tls) => Remote::connect_tls(tls, seeds),
+            None => Remote::connect(seeds),
+        };
+        match restore {
+            Some((old, _)) => await_other_cluster(connect, old).await,
+            None if is_added_as_learner(connect, &IsAddedAsLearner(peer_urls)).await? => learner.write("")?,
+            None => learner.remove()?,
         }
     }
     let may_vote = learner.read()?.is_none();
@@ -76,18 +81,26 @@ pub(crate) async fn start(
     Ok(node)
 }
 
-async fn is_added_as_learner(
-    seeds: &[String],
-    tls: Option<Tls>,
-    query: &IsAddedAsLearner,
-) -> anyhow::Result<bool> {
+/// Members may be restored one after the other, and the first ones must not join those that still run with the old data.
+async fn await_other_cluster(connect: impl Fn() -> Remote, old: &str) {
+    let is_old =
+        |id: &str| u128::from_str_radix(id, 16).is_ok_and(|it| short_cluster_id(it).to_string() == old);
     loop {
-        // Connect anew each time, because a client stays with the first cluster that it meets.
-        let remote = match tls.clone().filter(|it| it.mode() != TlsMode::Allow) {
-            Some(tls) => Remote::connect_tls(tls, seeds),
-            None => Remote::connect(seeds),
+        let why = match connect().admin().with_timeout(5 * PAUSE).status().await {
+            Ok(status) if is_old(&status.cluster) => {
+                "the peers still run the cluster from before the restore".to_owned()
+            }
+            Ok(_) => return,
+            Err(error) => error.to_string(),
         };
-        match remote.client::<Etcd>().ask(query).await {
+        tracing::warn!("waiting for the member on which the snapshot is restored: {why}");
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+async fn is_added_as_learner(connect: impl Fn() -> Remote, query: &IsAddedAsLearner) -> anyhow::Result<bool> {
+    loop {
+        match connect().client::<Etcd>().ask(query).await {
             // Release 2078c7b4 doesn't know the query. The join itself reports any other refusal.
             Err(CallError::Refused(_)) => return Ok(false),
             Err(error @ (CallError::Unavailable(_) | CallError::Unknown(_))) => {
@@ -95,7 +108,7 @@ async fn is_added_as_learner(
             }
             answer => return Ok(answer?),
         }
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        tokio::time::sleep(PAUSE).await;
     }
 }
 

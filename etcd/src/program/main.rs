@@ -84,7 +84,19 @@ struct Import {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let (cli, notes) = parse()?;
+    let (cli, notes) = match parse() {
+        Ok(parsed) => parsed,
+        Err(error) => {
+            let error = error.downcast().unwrap_or_else(|it| {
+                clap::Error::raw(clap::error::ErrorKind::InvalidValue, format!("{it:#}\n"))
+            });
+            let words = Vec::from_iter(std::env::args_os().map(|it| it.to_string_lossy().into_owned()));
+            if let Some(directory) = snapshot::directory_in(&words).filter(|_| error.use_stderr()) {
+                snapshot::reserve(&directory).with_context(|| error.to_string())?;
+            }
+            error.exit()
+        }
+    };
     let logging = process::init_logging(&cli.flags)?;
     notes.iter().for_each(|note| tracing::warn!("{note}"));
     #[cfg(unix)]
@@ -106,7 +118,7 @@ fn parse() -> anyhow::Result<(Cli, Vec<String>)> {
     command.build();
     let mut start = Vec::from_iter(words.next());
     let command = match words.peek().and_then(|it| command.find_subcommand(it)) {
-        Some(task) if task.get_name() != "recover" => return Ok((Cli::parse(), Vec::new())),
+        Some(task) if task.get_name() != "recover" => return Ok((Cli::try_parse()?, Vec::new())),
         Some(recover) => {
             start.extend(words.next());
             recover

@@ -8,7 +8,8 @@ use anyhow::Context as _;
 
 /// The node was added as a learner, so it must not ask for a vote.
 pub(crate) const LEARNER: &str = "etcd-learner";
-/// A snapshot was restored on another member. The file has the addresses of the peers, with commas, and is empty after a failed restore.
+/// A snapshot was restored on another member. The file has the id of the snapshot's cluster, a space, and the addresses of the peers with commas.
+/// It is empty after a failed restore.
 pub(crate) const RESTORED: &str = "etcd-restored-elsewhere";
 
 pub(crate) struct Marker(PathBuf);

@@ -90,6 +90,7 @@ fn config(flags: &Flags) -> anyhow::Result<Config> {
     }
     config.advertise = flags.peer_url().map(address).or(config.advertise);
     config.allow_plaintext |= flags.allow_anonymous;
+    config.http.take_if(|_| !flags.listen_metrics_urls.is_empty());
     let members = flags.members();
     if !members.is_empty() {
         let own = members.get(flags.name.as_str()).zip(flags.peer_url());

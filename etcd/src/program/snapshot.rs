@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
-use synod::backup::{self, BackupError};
+use synod::backup::{self, BackupError, Inspection};
 use synod::{Config, RecoveryOptions};
 use synod_etcd::Etcd;
-use synod_etcd::internal::read_snapshot;
+use synod_etcd::internal::{read_snapshot, short_cluster_id};
 
 use crate::markers::{Marker, RESTORED};
 use crate::url::{self, Url};
@@ -21,7 +21,11 @@ pub(crate) enum Snapshot {
     /// Make a data directory from a file of `etcdctl snapshot save` or `synodctl backup`. Run it for each member, with the same --initial-cluster.
     Restore(Box<Restore>),
     /// Verify such a file.
-    Status { file: PathBuf },
+    Status {
+        file: PathBuf,
+        #[command(flatten)]
+        unused: ClientFlags,
+    },
 }
 
 #[derive(Args)]
@@ -46,6 +50,36 @@ pub(crate) struct Restore {
     /// Not needed: earlier revisions always count as compacted, and the hash is always checked.
     #[arg(long = "mark-compacted", visible_alias = "skip-hash-check", value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     unused_switches: Vec<String>,
+    #[command(flatten)]
+    unused: ClientFlags,
+}
+
+/// The global flags of etcdctl, which scripts pass to all of its commands.
+#[derive(Args)]
+pub(crate) struct ClientFlags {
+    #[arg(long, short, hide = true)]
+    #[arg(aliases = ["endpoints", "cacert", "cert", "key", "user", "password", "dial-timeout", "command-timeout"])]
+    write_out: Vec<String>,
+}
+
+/// Keeps a node from starting on this directory if it is empty, and returns whether it is. A script may go on after a restore has failed.
+pub(crate) fn reserve(directory: &Path) -> anyhow::Result<bool> {
+    let mut names = directory.read_dir().into_iter().flatten().flatten().map(|it| it.file_name());
+    let is_empty = names.all(|it| it == RESTORED || it == "lost+found");
+    if is_empty {
+        Marker::new(directory, RESTORED).write("")?;
+    }
+    Ok(is_empty)
+}
+
+/// Finds the directory of a restore in a command line that clap has refused.
+pub(crate) fn directory_in(words: &[String]) -> Option<PathBuf> {
+    let parts =
+        Vec::from_iter(words.iter().flat_map(|it| it.splitn(if it.starts_with("--") { 2 } else { 1 }, '=')));
+    let value = |flag| parts.iter().copied().skip_while(|it| *it != flag).nth(1);
+    let directory =
+        value("--data-dir").map(Into::into).or(value("--name").map(|it| format!("{it}.etcd").into()));
+    directory.filter(|_| value("snapshot") == Some("restore"))
 }
 
 impl Snapshot {
@@ -53,9 +87,9 @@ impl Snapshot {
     pub(crate) fn run(&self) -> anyhow::Result<String> {
         match self {
             Self::Restore(it) => it.run().with_context(|| format!("cannot restore {}", it.file.display())),
-            Self::Status { file } => {
-                verify(file).with_context(|| format!("cannot verify {}", file.display()))
-            }
+            Self::Status { file, .. } => verify(file)
+                .map(|(report, _)| report)
+                .with_context(|| format!("cannot verify {}", file.display())),
         }
     }
 }
@@ -68,21 +102,17 @@ impl Restore {
         let members = members.ok().filter(|it| it.is_empty() || it.contains_key(&self.name));
         let (marker, first) =
             (Marker::new(&directory, RESTORED), members.as_ref().and_then(|it| it.keys().next().cloned()));
-        let names = directory.read_dir().into_iter().flatten().flatten().map(|it| it.file_name());
-        let is_empty = names.into_iter().all(|it| it == RESTORED || it == "lost+found");
-        if is_empty {
-            // A script may go on after an error, and must not start an empty cluster.
-            marker.write("")?;
-        }
+        let is_empty = reserve(&directory)?;
         let mut members = members.with_context(|| {
             format!("--initial-cluster must be like NAME=URL,NAME=URL, and list {:?}", self.name)
         })?;
         // Each restore makes a cluster of its own, so only one member may have the data.
         if let Some(first) = first.filter(|it| *it != self.name) {
             ensure!(is_empty, "{} is not empty", directory.display());
-            verify(&self.file)?;
+            let (_, cluster) = verify(&self.file)?;
             members.remove(&self.name);
-            marker.write(&Vec::from_iter(members.into_values().map(|it| it.address)).join(","))?;
+            let peers = Vec::from_iter(members.into_values().map(|it| it.address));
+            marker.write(&format!("{cluster} {}", peers.join(",")))?;
             return Ok(format!(
                 "this member will copy the data from {first}, so restore the snapshot there too"
             ));
@@ -121,10 +151,14 @@ impl Restore {
     }
 }
 
-fn verify(file: &Path) -> anyhow::Result<String> {
-    match read_snapshot(file)? {
-        Some((_, revision)) => Ok(format!("the snapshot is intact, and has revision {revision}")),
-        None => backup::read_state(file, None).map(|_| "the backup is intact".to_owned()).map_err(explain),
+/// Returns a report, and the id of the file's cluster.
+fn verify(file: &Path) -> anyhow::Result<(String, u64)> {
+    if let Some((_, it)) = read_snapshot(file)? {
+        return Ok((format!("the snapshot is intact, and has revision {}", it.revision), it.cluster_id));
+    }
+    match backup::inspect(file, |_, _| ()).map_err(explain)? {
+        Inspection::Backup(it) => Ok(("the backup is intact".to_owned(), short_cluster_id(it.cluster.0))),
+        _ => bail!(FOREIGN),
     }
 }
 

@@ -116,7 +116,8 @@ impl Unused {
         ensure!(is_harmless || !self.is_refused, "--{name} is not supported: {}", self.reason);
         // This flag is from etcd 3.6, where it replaces the experimental ones.
         ensure!(
-            name != "feature-gates" || !value.contains("LeaseCheckpoint=true"),
+            name != "feature-gates"
+                || !["=t", "=T", "=1"].iter().any(|it| value.contains(&format!("LeaseCheckpoint{it}"))),
             "--feature-gates: lease checkpoints are not supported"
         );
         Ok((!self.is_refused).then(|| format!("--{name} doesn't apply: {}", self.reason)))

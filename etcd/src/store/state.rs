@@ -31,7 +31,7 @@ pub(crate) struct State {
     /// The log index of the command with which a leader has last begun to measure the leases.
     pub(crate) epoch: u64,
     /// The cluster that has last announced a member, or zero.
-    pub(super) cluster: u64,
+    pub(crate) cluster: u64,
     pub(crate) members: CowMap<u64, Arc<Member>>,
     /// The members for which an operator has raised the alarm `NOSPACE`.
     pub(crate) alarms: CowMap<u64, ()>,
