@@ -35,14 +35,15 @@ pub(super) fn other_token(run: &Run) -> Result<()> {
 
 pub(super) fn restore(run: &Run) -> Result<()> {
     let hosts = Host::several::<3>(run, "restore")?;
-    let ([first, second, _], list) = (&hosts, members(&hosts, 2380));
-    let start = || serve_all(&hosts, |it| member(it, &list, 2379, "restored"));
-    let servers = start()?;
+    let ([first, second, third], list) = (&hosts, members(&hosts, 2380));
+    let command = |it: &Host| member(it, &list, 2379, "restored");
+    let servers = serve_all(&hosts, command)?;
     second.etcdctl("put key saved")?;
     second.etcdctl("snapshot save ../snapshot.db")?;
     second.etcdctl("put key lost")?;
     drop(servers);
-    for host @ Host { name, ip, directory, .. } in &hosts {
+    let restore = |host: &Host| {
+        let Host { name, ip, directory, .. } = host;
         fs::remove_dir_all(directory.join("data-2379"))?;
         let restore = format!(
             "snapshot restore ../snapshot.db --data-dir data-2379 --name {name} --initial-cluster {list}
@@ -53,8 +54,14 @@ pub(super) fn restore(run: &Run) -> Result<()> {
             true => host.command(tools::etcd()?.with_file_name("etcdutl"), &restore)?,
             false => host.program(&restore)?,
         })?;
-    }
-    let _servers = start()?;
+        host.start(&mut command(host)?)
+    };
+    // The member that gets the data comes last. Until then, the others must not serve an empty store.
+    let _early = [restore(third)?, restore(second)?];
+    let early = second.etcdctl("get key");
+    ensure!(early.ok().is_none_or(|it| it.contains("saved")), "two members have formed an empty cluster");
+    let mut last = restore(first)?;
+    first.await_health(&mut last)?;
     first.await_voters(&hosts, "http")?;
     hosts.iter().try_for_each(|it| it.expect_value("key", "saved"))?;
     refused(first.etcdctl("get key --rev=3"), "has been compacted")?;

@@ -62,6 +62,7 @@ async fn install_snapshot(cluster: &mut Cluster, readers: usize) -> Result<()> {
         peak().with_context(|| format!("with {} stalled lists", 2 * lists.len()))?;
     }
     let (stalled, before) = (peak()?, snapshots(cluster, follower)?);
+    println!("The follower's peak is {filled} MiB with its data, and {stalled} MiB with the lists.");
 
     // The pause hides the lack of a leader, which would end the watch.
     cluster.pause(follower)?;
@@ -72,10 +73,7 @@ async fn install_snapshot(cluster: &mut Cluster, readers: usize) -> Result<()> {
     cluster.resume(follower)?;
     catch_up(cluster, follower)?;
     ensure!(snapshots(cluster, follower)? > before, "the follower has caught up without a snapshot");
-    println!(
-        "The follower's peak is {filled} MiB with its data, {stalled} with the lists, and {} after the snapshot.",
-        peak()?
-    );
+    println!("After the snapshot, it is {} MiB.", peak().context("after the snapshot")?);
     await_events(&mut watcher, 1).await
 }
 
