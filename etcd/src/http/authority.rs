@@ -80,7 +80,7 @@ impl Filter {
         let fields = has(PADDED) + has(PRIORITY) * PRIORITY_BYTES..length.saturating_sub(self.padding);
         match self.at.checked_sub(self.head.len()) {
             Some(offset) if kind != HEADERS && kind != CONTINUATION => {
-                skipped = following.min(length - offset - 1)
+                skipped = following.min(length - offset - 1);
             }
             Some(offset) if offset < has(PADDED) => self.padding = usize::from(*byte),
             Some(offset) if fields.contains(&offset) => self.field = self.field.next(byte),

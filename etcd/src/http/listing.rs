@@ -95,7 +95,7 @@ impl Listing {
         }
         match bulk {
             Bulk::Pairs(pairs) => {
-                self.parts.push_back((std::mem::take(&mut self.tail), number, pairs.into_iter()))
+                self.parts.push_back((std::mem::take(&mut self.tail), number, pairs.into_iter()));
             }
             Bulk::Responses(responses) => {
                 for (at, response) in responses.into_iter().enumerate() {

@@ -107,7 +107,7 @@ impl<'a> EtcdEndpoint<'a> {
         client.token.clear();
         match client.unary("/etcdserverpb.Auth/Authenticate", self.user.cloned().unwrap_or_default()).await {
             Ok(AuthenticateResponse { token, .. }) => {
-                self.client.lock().unwrap_or_else(PoisonError::into_inner).token = token
+                self.client.lock().unwrap_or_else(PoisonError::into_inner).token = token;
             }
             Err(error) if error.message() == AUTH_NOT_ENABLED.1 || error.code() == Code::Unimplemented => {
                 return Ok(false);

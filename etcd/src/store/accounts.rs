@@ -84,7 +84,7 @@ impl Accounts {
             AuthKind::DeleteUser(it) => remove(&mut self.users, |user| user.name == it.name, USER_NOT_FOUND)?,
             AuthKind::GrantRole(it) => self.grant_role(&it.user, &it.role)?,
             AuthKind::RevokeRole(it) => {
-                remove(&mut self.user_mut(&it.name)?.roles, |role| *role == it.role, ROLE_NOT_GRANTED)?
+                remove(&mut self.user_mut(&it.name)?.roles, |role| *role == it.role, ROLE_NOT_GRANTED)?;
             }
             AuthKind::AddRole(role) => self.add_role(role)?,
             AuthKind::DeleteRole(it) => {

@@ -89,7 +89,7 @@ impl Joiner {
             loop {
                 match self.insist(&request, || self.cluster.forget_outdated_cluster()).await? {
                     response if response.is_temporary() => {
-                        drop(self.find(bound, former_name.as_ref()).await?)
+                        drop(self.find(bound, former_name.as_ref()).await?);
                     }
                     response => break response,
                 }
