@@ -1,6 +1,6 @@
 //! Finds a watcher's changes in a long backlog without reading all the others.
 //!
-//! The history is divided into blocks of equally many records. The first watcher that passes a block sorts it by key, and each further one needs
+//! The history is divided into blocks of two sizes. The first watcher that passes a block sorts it by key, and each further one needs
 //! only a binary search there. Writes pay nothing for this.
 
 use std::collections::HashMap;
@@ -9,13 +9,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::store::history::{History, KeyVersion, Position};
 use crate::store::range::KeyRange;
 
-const BLOCK_RECORDS: u16 = 4096;
+/// The small blocks cover the two ends of a backlog.
+const BLOCK_RECORDS: [u16; 2] = [4096, 128];
 /// A search in a block takes about as long as reading this many records.
 const SEARCH_EFFORT: usize = 32;
 
-/// The blocks that watchers have passed, by their first position. It keeps their records alive, so it must be dropped after a sweep.
+/// The blocks that watchers have passed, by their first position and size. It keeps their records alive, so it must be dropped after a sweep.
 #[derive(Default)]
-pub(super) struct Index(Mutex<HashMap<Position, Arc<Block>>>);
+pub(super) struct Index(Mutex<HashMap<(Position, u16), Arc<Block>>>);
 
 struct Block {
     by_key: Vec<Arc<KeyVersion>>,
@@ -47,27 +48,24 @@ impl Index {
         true
     }
 
-    /// The other records of the block that begins with `first`, if one does, and it is complete.
+    /// The other records of the largest complete block that begins with `first`, if any.
     fn block(&self, history: &History, first: &KeyVersion, effort: &mut usize) -> Option<Arc<Block>> {
-        let size = u64::from(BLOCK_RECORDS);
-        if first.sequence % size != 0
-            || history.since(history.revision).next()?.sequence < first.sequence + size
-        {
-            return None;
-        }
+        let is_complete = |end| history.since(history.revision).next().is_some_and(|it| it.sequence >= end);
+        let fits = |size: u64| first.sequence % size == 0 && is_complete(first.sequence + size);
+        let size = BLOCK_RECORDS.into_iter().find(|it| fits((*it).into()))?;
+        let id = (first.position(), size);
         *effort += SEARCH_EFFORT;
-        if let Some(block) = self.lock().get(&first.position()) {
+        if let Some(block) = self.lock().get(&id) {
             return Some(Arc::clone(block));
         }
-        let mut by_key =
-            Vec::from_iter(history.from(first.position()).skip(1).take(BLOCK_RECORDS.into()).cloned());
+        let mut by_key = Vec::from_iter(history.from(first.position()).skip(1).take(size.into()).cloned());
         let end = by_key.pop()?.position();
         by_key.sort_unstable_by(|a, b| a.kv.key.cmp(&b.kv.key));
         *effort += by_key.len();
-        Some(Arc::clone(self.lock().entry(first.position()).or_insert(Arc::new(Block { by_key, end }))))
+        Some(Arc::clone(self.lock().entry(id).or_insert(Arc::new(Block { by_key, end }))))
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Position, Arc<Block>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<(Position, u16), Arc<Block>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
