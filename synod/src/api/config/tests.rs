@@ -108,6 +108,7 @@ fn every_key_has_a_variable_that_overrides_the_file() {
         ("SYNOD_HEARTBEAT_INTERVAL", "50ms"),
         ("SYNOD_VOTES", "False"),
         ("SYNOD_JOIN_ONLY", "true"),
+        ("SYNOD_CLUSTER_NAME", "shop"),
         ("SYNOD_MAX_LOCK_TTL", "600s"),
         ("SYNOD_ALLOW_PLAINTEXT", "1"),
         ("SYNOD_TLS_SECRET_FILE", ""),
