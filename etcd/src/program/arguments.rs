@@ -84,10 +84,10 @@ impl Arguments {
         }
         match flag {
             Flag::Unused { treatment, .. } => {
-                self.notes.extend(treatment.judge(name, &value.to_string_lossy())?)
+                self.notes.extend(treatment.judge(name, &value.to_string_lossy())?);
             }
             Flag::Honoured(arg) if arg.get_action().takes_values() => {
-                self.for_clap.push(OsString::from_iter([format!("--{name}=").into(), value]))
+                self.for_clap.push(OsString::from_iter([format!("--{name}=").into(), value]));
             }
             Flag::Honoured(_) if value == "true" => self.for_clap.push(format!("--{name}").into()),
             Flag::Honoured(_) if value == "false" => {}

@@ -104,7 +104,7 @@ async fn is_added_as_learner(connect: impl Fn() -> Remote, query: &IsAddedAsLear
             // Release 2078c7b4 doesn't know the query. The join itself reports any other refusal.
             Err(CallError::Refused(_)) => return Ok(false),
             Err(error @ (CallError::Unavailable(_) | CallError::Unknown(_))) => {
-                tracing::warn!("can't join the cluster yet: {error}")
+                tracing::warn!("can't join the cluster yet: {error}");
             }
             answer => return Ok(answer?),
         }

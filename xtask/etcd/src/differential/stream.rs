@@ -143,9 +143,9 @@ impl Stream {
         };
         let last = revisions.next_back().unwrap_or(first);
         ensure!(first > watcher.complete, "revision {} was complete already", watcher.complete);
-        ensure!(last <= revision, "an event is later than its header");
         ensure!(watcher.request.fragment || !response.fragment, "a fragment that wasn't asked for");
         watcher.complete = if response.fragment { last - 1 } else { last };
+        ensure!(watcher.complete <= revision, "a complete revision is later than its header");
         self.fragments += usize::from(response.fragment);
         self.transcript.entry(id).or_default().extend(response.events.iter().map(|it| it.to_json(&[])));
         Ok(())
