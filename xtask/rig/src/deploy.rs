@@ -41,7 +41,12 @@ enum Task {
     /// Bootstrap, replace, repair and restore those pods, each behind a NAT. Needs root.
     Nat,
     #[command(hide = true)]
-    Node { config: PathBuf },
+    Node {
+        config: PathBuf,
+        /// Also host groups.
+        #[arg(long)]
+        groups: bool,
+    },
     #[command(hide = true)]
     Client { config: PathBuf },
 }
@@ -59,7 +64,7 @@ pub fn main() -> ExitCode {
         Task::Cluster { only } => check("cluster", |out| cluster::run(out, only)),
         Task::Scaling => check("scaling", scaling::run),
         Task::Nat => check("nat", nat::run),
-        Task::Node { config } => node(&config).map(|()| Verdict::Holds),
+        Task::Node { config, groups } => node(&config, groups).map(|()| Verdict::Holds),
         Task::Client { config } => client::serve(&config).map(|()| Verdict::Holds),
     })
 }
@@ -87,9 +92,16 @@ fn check(name: &str, run: impl FnOnce(&Path) -> Result<()>) -> Result<Verdict> {
 
 /// A whole node: an application, its configuration, and no operations code.
 #[tokio::main(flavor = "current_thread")]
-async fn node(config: &Path) -> Result<()> {
+async fn node(config: &Path, groups: bool) -> Result<()> {
     let (_logging, signals) = (init_logging()?, Signals::catch()?);
     let config = synod::Config::load(config)?;
-    let Some(node) = signals.until_stop(config.serve(Store::default())).await else { return Ok(()) };
+    let start = async {
+        if !groups {
+            return anyhow::Ok(config.serve(Store::default()).await?);
+        }
+        let builder = config.builder(Store::default())?.group_kind("store", Store::default);
+        Ok(config.http.iter().fold(builder, synod::NodeBuilder::http).bootstrap(&config.bootstrap).await?)
+    };
+    let Some(node) = signals.until_stop(start).await else { return Ok(()) };
     Ok(signals.run(&node?).await?)
 }

@@ -83,7 +83,10 @@ fn start_nodes(out: &Path, peers: [SocketAddr; 3], http: [SocketAddr; 3]) -> Res
     let mut nodes = Vec::new();
     for (at, (listen, http)) in peers.iter().zip(http).enumerate() {
         let mut node = Command::new(std::env::current_exe()?);
-        node.arg("node").arg(out.join("synod.toml")).env("SYNOD_DATA", out.join(format!("data-{at}")));
+        // Some alerts read metrics that only hosts of groups have.
+        node.args(["node", "--groups"])
+            .arg(out.join("synod.toml"))
+            .env("SYNOD_DATA", out.join(format!("data-{at}")));
         node.env("SYNOD_LISTEN", listen.to_string()).env("SYNOD_HTTP", http.to_string());
         nodes.push(Process::start(&mut node, &out.join(format!("node-{at}.log")))?);
     }
