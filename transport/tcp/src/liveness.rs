@@ -158,7 +158,8 @@ impl<'a> Monitor<'a> {
     fn acknowledge(&mut self, byte: u8) -> Result<(), ConnectionError> {
         match byte {
             PONG if self.unanswered_pings > 0 => self.unanswered_pings -= 1,
-            PROGRESS => {}
+            // A connection that delivers frames needs no ping, which would wake both nodes once more.
+            PROGRESS => self.ticks.reset(),
             _ => return Err(ConnectionError::Unexpected),
         }
         (self.is_waiting, self.silent_ticks, self.is_alarmed) = (false, 0, false);
@@ -278,7 +279,9 @@ impl Acknowledger {
     /// Bytes were read, or frames were taken from the buffer.
     pub(crate) fn note_progress(&mut self) {
         self.received_at = Instant::now();
-        if self.acknowledged_at.is_some_and(|at| self.received_at.duration_since(at) >= self.interval) {
+        // Acknowledge before the sender's next tick, so that heartbeats take the place of its pings.
+        let pause = self.interval / 4 * 3;
+        if self.acknowledged_at.is_some_and(|at| self.received_at.duration_since(at) >= pause) {
             (self.acknowledged_at, self.owes_progress) = (Some(self.received_at), true);
         }
     }

@@ -31,6 +31,7 @@ struct State {
     delay: Duration,
     /// Nothing passes before this.
     partitioned_until: Option<Instant>,
+    pings: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -71,6 +72,7 @@ impl Middlebox {
                 if is_forward && piece.starts_with(b"SYNODTCP") {
                     state.connections[index].0 = Some(piece[10]);
                 }
+                state.pings += usize::from(piece.ends_with(b"PING"));
                 let arrival = Instant::now() + state.delay;
                 (state.connections[index].1, state.partitioned_until.map_or(arrival, |it| it.max(arrival)))
             };
@@ -259,4 +261,22 @@ async fn earlier_releases_get_no_new_bytes() {
         timeout(SECOND, stream.read_u8()).await.unwrap_err();
     }
     assert_eq!(network.connections(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn heartbeats_take_the_place_of_pings_until_they_are_lost() {
+    let network = Middlebox::default();
+    let (mut a, mut b) = network.pair(|_| ()).await;
+    let mut beat = async |count| {
+        let mut received = 0;
+        for _ in 0..count {
+            a.try_send(B, Class::Control, text("beat")).unwrap();
+            received += receive_for(&mut b, SECOND / 10).await.len();
+        }
+        (received, std::mem::take(&mut network.0.lock().unwrap().pings))
+    };
+    beat(10).await;
+    assert_eq!(beat(50).await, (50, 0));
+    network.forget(Fate::Swallowed, None);
+    assert!(beat(10).await.0 > 0, "the connection wasn't replaced within a second");
 }
