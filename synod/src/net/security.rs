@@ -76,6 +76,14 @@ impl Security {
     }
 }
 
+#[derive(Default)]
+pub(crate) struct TlsHealth {
+    /// Why peers may refuse the credentials in use.
+    pub(crate) flaw: Option<String>,
+    /// Whether a process that loaded the files now would fail with them.
+    pub(crate) prevents_restart: bool,
+}
+
 #[cfg(feature = "tls")]
 impl Security {
     pub(crate) fn requires_tls(&self) -> bool {
@@ -122,13 +130,13 @@ impl Security {
         crate::base::environment::Environment::default().blocking(move || tls.reload()).await
     }
 
-    /// See `Tls::flaw`. With `is_fresh`, the files are read first.
-    pub(crate) async fn flaw(&self, is_fresh: bool) -> Option<(String, bool)> {
-        let tls = self.tls.clone()?;
+    /// With `is_fresh`, the files are read first.
+    pub(crate) async fn health(&self, is_fresh: bool) -> TlsHealth {
+        let Some(tls) = self.tls.clone() else { return TlsHealth::default() };
         let look = move || {
-            // The error becomes the flaw.
-            drop(is_fresh.then(|| tls.reload()));
-            tls.flaw()
+            let is_refused = if is_fresh { tls.reload().is_err() } else { tls.reload_failure().is_some() };
+            let (flaw, is_fatal) = tls.flaw().unzip();
+            TlsHealth { flaw, prevents_restart: is_refused || is_fatal == Some(true) }
         };
         crate::base::environment::Environment::default().blocking(look).await
     }
@@ -159,8 +167,8 @@ impl Security {
         true
     }
 
-    pub(crate) async fn flaw(&self, _is_fresh: bool) -> Option<(String, bool)> {
-        None
+    pub(crate) async fn health(&self, _is_fresh: bool) -> TlsHealth {
+        TlsHealth::default()
     }
 
     pub(crate) fn watch(&self) -> impl Future<Output = ()> + use<> {

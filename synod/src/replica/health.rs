@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::base::message::health::{Cause, DEFAULT_GROUP, NodeHealth};
+use crate::net::security::TlsHealth;
 use crate::storage::meter::MeteredLog;
 
 /// A sync is overdue after this many election timeouts, but never sooner than that time.
@@ -109,9 +110,9 @@ impl LocalHealth {
         self.lock().tls_flaw.clone()
     }
 
-    pub(super) fn set_tls_flaw(&self, flaw: Option<(String, bool)>) {
-        self.set(Cause::Certificate, flaw.as_ref().is_some_and(|(_, prevents_restart)| *prevents_restart));
-        self.lock().tls_flaw = flaw.map(|(text, _)| text);
+    pub(super) fn set_tls(&self, tls: TlsHealth) {
+        self.set(Cause::Certificate, tls.prevents_restart);
+        self.lock().tls_flaw = tls.flaw;
     }
 
     fn lock(&self) -> MutexGuard<'_, Facts> {

@@ -135,7 +135,7 @@ impl Upkeep {
 
     async fn watch_tls(&self) {
         loop {
-            self.group.changes.health.set_tls_flaw(self.group.security.flaw(false).await);
+            self.group.changes.health.set_tls(self.group.security.health(false).await);
             self.group.ticks.next(TLS_INTERVAL).await;
         }
     }
@@ -143,7 +143,7 @@ impl Upkeep {
     /// Reads the TLS files and makes a durable write, for the checkup with this number.
     async fn check_up(&self, number: u64, record: &SharedRecord) {
         let health = &self.group.changes.health;
-        health.set_tls_flaw(self.group.security.flaw(true).await);
+        health.set_tls(self.group.security.health(true).await);
         if let Location::Memory(memory) = &self.monitor.location {
             memory.sync().await;
         }

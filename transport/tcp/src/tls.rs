@@ -158,7 +158,7 @@ impl Tls {
         self.reloader.failure().map(Cause::label)
     }
 
-    /// What is wrong with the files or with the credentials in use, and whether a process that loaded the files now would fail with them.
+    /// What is wrong with the credentials in use, and whether every peer refuses them for that.
     #[doc(hidden)]
     pub fn flaw(&self) -> Option<(String, bool)> {
         self.reloader.flaw(UnixTime::now())

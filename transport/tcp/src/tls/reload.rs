@@ -69,11 +69,8 @@ impl Reloader {
     /// See [`Tls::flaw`](super::Tls::flaw). Credentials in use may have other flaws than an expiry and still work, for example with a CA that only
     /// the peers know.
     pub(super) fn flaw(&self, now: UnixTime) -> Option<(String, bool)> {
-        let refusal = self.warning.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        refusal.map(|why| (why, true)).or_else(|| {
-            let flaw = Flaw::worst(self.current().flaws(self.is_server.load(Ordering::Relaxed), now))?;
-            Some((flaw.error.to_string(), matches!(flaw.cause, Cause::Expired | Cause::CaExpired)))
-        })
+        let flaw = Flaw::worst(self.current().flaws(self.is_server.load(Ordering::Relaxed), now))?;
+        Some((flaw.error.to_string(), matches!(flaw.cause, Cause::Expired | Cause::CaExpired)))
     }
 
     /// The same secret with one more host, or `None` for PEM files.

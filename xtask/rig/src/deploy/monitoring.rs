@@ -65,20 +65,15 @@ pub(crate) fn run(out: &Path) -> Result<()> {
     })
 }
 
-/// Replaces the certificate and the key that all nodes share, but not their CA. Then undoes that, because an unready node would name them.
+/// Replaces the certificate and the key that all nodes share, but not their CA.
 fn renew_badly(out: &Path, prometheus: &Prometheus) -> Result<()> {
     let other = out.join("other-ca");
     fs::create_dir_all(&other)?;
     Credentials::pem()?.write(&other, "test", Role::Peer, Phase::OnlyOld)?;
-    let exchange = |name| {
-        let (current, spare) = (out.join(name), other.join(name));
-        let before = fs::read(&current)?;
-        fs::copy(&spare, current).and_then(|_| fs::write(spare, before))
-    };
-    ["cert.pem", "key.pem"].into_iter().try_for_each(exchange)?;
-    prometheus.expect(r#"count(ALERTS{alertname="SynodTlsReloadFails", reason="unknown_ca"}) == 3"#)?;
-    ["cert.pem", "key.pem"].into_iter().try_for_each(exchange)?;
-    prometheus.expect(r#"sum(synod_problem{cause="certificate"}) == 0"#)
+    for name in ["cert.pem", "key.pem"] {
+        fs::copy(other.join(name), out.join(name))?;
+    }
+    prometheus.expect(r#"count(ALERTS{alertname="SynodTlsReloadFails", reason="unknown_ca"}) == 3"#)
 }
 
 fn start_nodes(out: &Path, peers: [SocketAddr; 3], http: [SocketAddr; 3]) -> Result<Vec<Process>> {
