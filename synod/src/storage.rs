@@ -5,6 +5,7 @@ pub(crate) mod copies;
 pub(crate) mod custom;
 pub(crate) mod databases;
 pub(crate) mod directory;
+pub(crate) mod failed_restore;
 pub(crate) mod groups;
 pub(crate) mod identity;
 mod location;

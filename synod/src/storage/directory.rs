@@ -101,6 +101,7 @@ impl Directory {
     }
 
     fn load(storage: Storage, environment: Environment) -> Result<Self, StartError> {
+        storage.directory().map_or(Ok(()), super::failed_restore::check)?;
         let (state, stores) = storage.open()?;
         if is_restoring(&*state)? {
             return Err(StartError::RestoreUnfinished);

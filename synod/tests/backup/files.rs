@@ -9,7 +9,7 @@ use synod::transport::store::snapshot::crc32c;
 use synod::{MemoryStorage, Start, StartError};
 use tempfile::TempDir;
 
-use super::{inspect_directory, restore, start, tree};
+use super::{Texts, builder, inspect_directory, restore, start, texts, tree};
 
 async fn small_backup() -> (TempDir, PathBuf) {
     let (data, node) =
@@ -93,7 +93,34 @@ async fn only_an_empty_directory_takes_a_restore() {
         assert!(matches!(restore(&file, &directory), Err(BackupError::NotEmpty(_))));
     }
     assert!(matches!(restore(&file, &file), Err(BackupError::Io(..))));
-    assert_eq!(tree(data.path()), before);
+    let mut after = tree(data.path());
+    after.retain(|path, found| before.get(path) != Some(found));
+    let marks = ["mine/synod-restore-failed", "synod-restore-failed"];
+    assert_eq!(Vec::from_iter(after.into_keys().filter(|it| *it != path("mine"))), marks.map(path));
+    assert!(before.keys().all(|it| it.exists()));
+}
+
+#[tokio::test]
+async fn no_empty_cluster_starts_next_to_the_files_that_have_prevented_a_restore() {
+    let (data, file) = small_backup().await;
+    for is_repeated in [true, false] {
+        let directory = data.path().join(is_repeated.to_string());
+        let old = directory.join("old");
+        restore(&file, &old).unwrap();
+        assert!(matches!(restore(&file, &directory), Err(BackupError::NotEmpty(_))));
+        let started = builder(&directory, Texts::default()).start(Start::Bootstrap).await;
+        assert!(matches!(started, Err(StartError::RestoreUnfinished)));
+        if is_repeated {
+            fs::remove_dir_all(old).unwrap();
+            restore(&file, &directory).unwrap();
+        } else {
+            for entry in old.read_dir().unwrap().map(Result::unwrap) {
+                fs::rename(entry.path(), directory.join(entry.file_name())).unwrap();
+            }
+        }
+        assert_eq!(texts(&start(&directory, Start::Existing).await).await.len(), 1);
+        assert!(!directory.join("synod-restore-failed").exists());
+    }
 }
 
 #[tokio::test]

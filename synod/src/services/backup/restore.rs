@@ -34,7 +34,7 @@ use crate::storage::custom::{self, CustomStores};
 use crate::storage::directory::{Directory, FIRST, RESTORING, Recovered, is_restoring};
 use crate::storage::record::{NodeIdentity, NodeRecord};
 use crate::storage::recovery::{RecoveryOptions, first_snapshot, successor};
-use crate::storage::{GroupStores, Location, Storage, Threads, groups};
+use crate::storage::{GroupStores, Location, Storage, Threads, failed_restore, groups};
 
 /// The address of a restored node until it starts. Nobody can listen on port 0.
 const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -64,7 +64,7 @@ pub(crate) const TOMBSTONE: MemberId = 0;
 /// written. For other stores, use [`NodeBuilder::restore`](crate::NodeBuilder::restore).
 ///
 /// # Errors
-/// See [`BackupError`]. After an error, no node starts on a directory that was empty until you repeat the restore or empty it again. The same holds
+/// See [`BackupError`]. After an error, no new node starts on the directory until you repeat the restore or empty it. The same holds
 /// for a directory that a crash has left partly written.
 pub fn restore(
     backup: impl AsRef<Path>,
@@ -110,6 +110,7 @@ pub(crate) fn run_restore(
     backup.verify(&mut |done| progress(done, len.saturating_mul(2)))?;
     let index = first_index(&backup, options)?;
 
+    let path = storage.directory().map(Path::to_owned);
     let mut directory = claim(storage, environment)?;
     // The new log must also start above anything that an interrupted restore has left.
     let earlier = directory.last()?;
@@ -130,6 +131,7 @@ pub(crate) fn run_restore(
     };
     let identity = NodeIdentity { cluster, id: FIRST };
     directory.set_node_identity(identity)?;
+    path.as_deref().map_or(Ok(()), failed_restore::check)?;
     directory.record.identity.state.set(RESTORING, &[])?;
     Ok(Recovered { place: identity, certain: last.index, last, next: index.next() })
 }
@@ -140,15 +142,17 @@ pub fn reserve_directory(directory: &Path) {
     reserve(directory.into(), None);
 }
 
-/// Keeps a node from starting on an empty directory until a restore has succeeded there. A script that ignores an error would otherwise create an
-/// empty cluster. A directory with other files than hidden ones and the `backup` is probably the wrong one, and stays as it is. This blocks.
+/// Keeps a new node from starting on a directory until a restore has succeeded there. A script that ignores an error would otherwise create an
+/// empty cluster. A directory with other files than hidden ones and the `backup` may be the wrong one, and only gets a [mark](failed_restore).
+/// This blocks.
 pub(crate) fn reserve(storage: Storage, backup: Option<&OsStr>) {
     let mark = || -> Result<(), BackupError> {
         let is_foreign =
             |name: &OsString| Some(name.as_os_str()) != backup && !name.as_encoded_bytes().starts_with(b".");
-        match storage.directory() {
-            Some(directory) if names(directory)?.iter().any(is_foreign) => require_empty(directory)?,
-            _ => {}
+        if let Some(directory) = storage.directory() {
+            if names(directory)?.iter().any(is_foreign) && require_empty(directory).is_err() {
+                return failed_restore::mark(directory).map_err(BackupError::io(directory));
+            }
         }
         let (state, stores) = storage.open()?;
         if is_restoring(&*state)? {
@@ -160,9 +164,8 @@ pub(crate) fn reserve(storage: Storage, backup: Option<&OsStr>) {
         }
         Ok(())
     };
-    match mark() {
-        Ok(()) | Err(BackupError::NotEmpty(_)) => {}
-        Err(error) => tracing::warn!(%error, "cannot keep a node from starting on this directory"),
+    if let Err(error) = mark() {
+        tracing::warn!(%error, "cannot keep a node from starting on this directory");
     }
 }
 
@@ -215,7 +218,7 @@ fn require_empty(directory: &Path) -> Result<(), BackupError> {
     Err(BackupError::NotEmpty(directory.to_owned()))
 }
 
-/// Lists a directory, without the `lost+found` that a new volume has. A missing directory is empty.
+/// Lists a directory, without the `lost+found` that a new volume has and the mark of a failed restore. A missing directory is empty.
 pub(super) fn names(directory: &Path) -> Result<Vec<OsString>, BackupError> {
     // An empty path means the current directory.
     let entries = match Path::new(".").join(directory).read_dir() {
@@ -223,7 +226,11 @@ pub(super) fn names(directory: &Path) -> Result<Vec<OsString>, BackupError> {
         entries => entries.map_err(BackupError::io(directory))?,
     };
     let names: Result<Vec<_>, _> = entries.map(|entry| entry.map(|it| it.file_name())).collect();
-    Ok(names.map_err(BackupError::io(directory))?.into_iter().filter(|name| name != "lost+found").collect())
+    Ok(names
+        .map_err(BackupError::io(directory))?
+        .into_iter()
+        .filter(|name| name != "lost+found" && name != failed_restore::NAME)
+        .collect())
 }
 
 /// Locks the directory, and marks it as unfinished.
