@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use synod::service::{Frozen, StoreError};
 use synod::{App, Queries, Query};
 
-use crate::store::reservations::overlap;
+use crate::store::reservations::Addition;
 use crate::store::state::State;
 use crate::store::{Command, Reply, Store};
 
@@ -28,7 +28,7 @@ pub trait Embed: App<Command: Send + Sync, Reply: Send> + Sized {
 /// Registers the queries that members send each other, such as keep-alives.
 pub fn add_queries<A: Embed>(queries: &mut Queries<A>) {
     queries.add::<TimeToLive>();
-    queries.add::<IsAddedAsLearner>();
+    queries.add::<HowAdded>();
 }
 
 /// The application of a node that only serves etcd's API. It streams its snapshots, so they take no memory.
@@ -52,17 +52,16 @@ impl<A: Embed> Query<A> for TimeToLive {
     }
 }
 
-/// Whether `member add --learner` has named one of these peer URLs, and that member isn't promoted yet.
+/// Asks how a new node with these peer URLs may join.
 #[derive(Serialize, Deserialize)]
-pub struct IsAddedAsLearner(pub Vec<String>);
+pub struct HowAdded(pub Vec<String>);
 
-impl<A: Embed> Query<A> for IsAddedAsLearner {
-    const NAME: &'static str = "synod-etcd/is-added-as-learner";
-    type Reply = bool;
+impl<A: Embed> Query<A> for HowAdded {
+    const NAME: &'static str = "synod-etcd/how-added";
+    type Reply = Addition;
 
-    fn run(self, app: &A) -> bool {
-        let fitting = app.store().state.reservations.iter().filter(|it| overlap(&it.peer_urls, &self.0));
-        fitting.min_by_key(|it| it.node).is_some_and(|it| it.is_learner)
+    fn run(self, app: &A) -> Addition {
+        app.store().state.reservations.addition(&self.0)
     }
 }
 

@@ -79,6 +79,23 @@ refusals! {
     UNEXPECTED_REPLY: Internal "synod-etcd: the application's reply doesn't belong to the command",
 }
 
+impl Refusal {
+    /// Whether the status was made from this refusal. etcd's protocol identifies an error by its code and text.
+    pub(crate) fn is(self, status: &Status) -> bool {
+        (status.code(), status.message()) == (self.0, self.1)
+    }
+
+    /// The reason for cancelling a watcher. Go's client compares it with the whole text of a gRPC error.
+    pub(crate) fn as_reason(self) -> String {
+        format!("rpc error: code = {:?} desc = {}", self.0, self.1)
+    }
+
+    /// The reverse of [`as_reason`](Self::as_reason), for the refusals that a watcher can get.
+    pub(crate) fn from_reason(reason: &str) -> Option<Self> {
+        [PERMISSION_DENIED, USER_EMPTY, INVALID_TOKEN].into_iter().find(|it| it.as_reason() == reason)
+    }
+}
+
 impl From<Refusal> for Status {
     fn from(Refusal(code, text): Refusal) -> Self {
         Self::new(code, text)

@@ -23,11 +23,12 @@ pub use store::{Command, Reply, Store};
 /// For this crate's program, tests, checks and benchmarks. It may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::app::IsAddedAsLearner;
+    pub use crate::app::HowAdded;
     pub use crate::backup::read_snapshot;
     pub use crate::import::client::Client;
     pub use crate::replica::short_cluster_id;
     pub use crate::server::Monitoring;
+    pub use crate::store::reservations::Addition;
     pub use crate::wire::json::Json;
     pub use crate::wire::{auth::*, cluster::*, kv::*, lease::*, log, recipes::*, watch::*};
 }

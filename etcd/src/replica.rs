@@ -171,7 +171,7 @@ impl Replica {
         let call = self.propose(change, is_named.then(|| caller.clone()));
         async move {
             match (call.await, spare) {
-                (Err(error), Some(change)) if error.message() == USER_EMPTY.1 => {
+                (Err(error), Some(change)) if USER_EMPTY.is(&error) => {
                     self.propose(*change, Some(caller.clone())).await
                 }
                 (outcome, _) => outcome,

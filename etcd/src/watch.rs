@@ -133,7 +133,7 @@ impl WatchStream {
         let keys = watcher.keys();
         let denial = view.accounts.rights(&self.caller).and_then(|it| it.read(keys.key, keys.end)).err();
         if let Some(cancel_reason) =
-            denial.map(as_reason).or_else(|| self.refusal(&watcher, all.count).map(str::to_owned))
+            denial.map(Refusal::as_reason).or_else(|| self.refusal(&watcher, all.count).map(str::to_owned))
         {
             let refusal = self.response(NO_WATCHER, view.history.revision);
             return self.ready.push_back(WatchResponse {
@@ -244,7 +244,7 @@ impl WatchStream {
             self.remove(id);
             self.ready.push_back(WatchResponse {
                 canceled: true,
-                cancel_reason: as_reason(denial),
+                cancel_reason: denial.as_reason(),
                 ..self.response(id, 0)
             });
             return Some(0);
@@ -324,9 +324,4 @@ impl Drop for WatchStream {
         self.watchers.iter().for_each(|(id, it)| all.remove((self.number, *id), &it.request.key));
         all.close(self.number);
     }
-}
-
-/// Go's client compares the reason with the whole text of a gRPC error.
-fn as_reason(Refusal(code, text): Refusal) -> String {
-    format!("rpc error: code = {code:?} desc = {text}")
 }

@@ -60,7 +60,8 @@ fn log() -> Vec<Vec<u8>> {
         Sweep { through: 4 }.into(),
         Expire { epoch: 0, leases: vec![Lease { id: 1, ttl: 5, granted: 3 }] }.into(),
         LeaseId { id: 3 }.into(),
-        Reservation { id: 9, peer_urls: vec!["http://a:1".to_owned()], is_learner: true, node: 0 }.into(),
+        Reservation { id: 9, peer_urls: vec!["http://a:1".to_owned()], is_learner: true, node: 0, undone: 0 }
+            .into(),
         AuthChange::from(User { name: "root".to_owned(), roles: vec!["root".to_owned()], ..User::default() })
             .into(),
         AuthChange::from(Role { name: "r".to_owned(), permissions: Vec::new() }).into(),

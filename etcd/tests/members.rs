@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use synod::Protocol;
-use synod_etcd::internal::{MemberAddRequest, MemberAddResponse, MemberId, MemberListResponse};
+use synod_etcd::internal::{
+    Addition, HowAdded, MemberAddRequest, MemberAddResponse, MemberId, MemberListResponse,
+};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -60,4 +62,28 @@ async fn an_added_member_that_never_starts_costs_no_quorum() {
         assert_eq!(change("Cluster/MemberRemove", id).await.unwrap().members.len(), 1);
     }
     assert_refused(add("typo", false).await, "URLs are invalid");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_was_removed_before_its_start_must_be_added_again() {
+    let mut members = Members::one().await;
+    let urls = |port: u16| vec![format!("http://new:{port}")];
+    let add = async |members: &Members, port| {
+        let request = MemberAddRequest { peer_urls: urls(port), is_learner: true };
+        let added: MemberAddResponse = members.at(0).call("Cluster/MemberAdd", request).await.unwrap();
+        MemberId { id: added.new_member.unwrap().id }
+    };
+    for port in 1..=65 {
+        let id = add(&members, port).await;
+        members.at(0).call::<MemberListResponse>("Cluster/MemberRemove", id).await.unwrap();
+    }
+    add(&members, 3).await;
+    members.nodes.node(0).handle().snapshot().await.unwrap();
+    members.crash(0);
+    members.restart(0).await;
+    let how = async |port| members.nodes.node(0).client().ask(&HowAdded(urls(port))).await.unwrap();
+    assert!(matches!(
+        [how(1).await, how(2).await, how(3).await, how(65).await],
+        [Addition::Voter, Addition::Undone, Addition::Learner, Addition::Undone]
+    ));
 }

@@ -56,9 +56,10 @@ fn the_manual_has_the_table_of_flags() {
 
 #[test]
 fn no_empty_cluster_follows_a_failed_restore() {
-    for flags in ["", "--cacert x -w table", "--unknown", "--initial-cluster a=http://a:1,default=http://b:1"]
-    {
+    let all = ["", "--cacert x -w table", "--unknown", "--initial-cluster a=http://a:1,default=http://b:1"];
+    for (flags, existing) in all.into_iter().flat_map(|it| [(it, "other"), (it, "data/backups")]) {
         let directory = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(directory.path().join(existing)).unwrap();
         let run = |arguments: &str| {
             let mut command = Command::new(env!("CARGO_BIN_EXE_synod-etcd"));
             command.args(arguments.split_whitespace()).arg("--data-dir=data").current_dir(&directory);

@@ -50,7 +50,7 @@ impl Api {
         let id = u64::from_le_bytes(random()?) | 1 << 62;
         self.check_urls(id, &peer_urls).await?;
         self.replica.require_upgraded().await?;
-        self.replica.call(Reservation { id, peer_urls, is_learner, node: 0 }).await?;
+        self.replica.call(Reservation { id, peer_urls, is_learner, ..Reservation::default() }).await?;
         let MemberListResponse { header, members } =
             self.member_list(MemberListRequest { linearizable: true }).await?;
         Ok(MemberAddResponse { header, new_member: members.iter().find(|it| it.id == id).cloned(), members })

@@ -156,8 +156,8 @@ impl Api {
         let create = WatchCreateRequest { key, range_end, start_revision, ..WatchCreateRequest::default() };
         let revisions = self.watch(stream::iter([Ok(create.into())]).boxed()).and_then(async |it| match it {
             _ if it.compact_revision != 0 => Err(crate::error::COMPACTED.into()),
-            _ if it.cancel_reason.starts_with("rpc error") => Err(crate::error::PERMISSION_DENIED.into()),
-            _ if it.canceled => Err(Status::resource_exhausted(it.cancel_reason)),
+            _ if it.canceled => Err(crate::error::Refusal::from_reason(&it.cancel_reason)
+                .map_or_else(|| Status::resource_exhausted(it.cancel_reason), Status::from)),
             _ => Ok(stream::iter(it.events.into_iter().filter_map(|event| Some(Ok(event.kv?.mod_revision))))),
         });
         revisions.try_flatten().boxed()

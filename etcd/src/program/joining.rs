@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, bail};
 use synod::{CallError, Config, Node, NodeBuilder, Remote, Replica, Start, StartError, TlsMode};
 use synod_etcd::Etcd;
-use synod_etcd::internal::{IsAddedAsLearner, short_cluster_id};
+use synod_etcd::internal::{Addition, HowAdded, short_cluster_id};
 
 use crate::flags::{ClusterState, Flags};
 use crate::markers::{LEARNER, Marker, RESTORED};
@@ -34,7 +34,9 @@ pub(crate) async fn start(
         .map(|it| &it.address)
         .or(config.advertise.as_ref())
         .unwrap_or(&config.listen);
-    let (note, is_new) = (restored.read()?, !has_data(directory));
+    let is_new = !has_data(directory);
+    // After a failed restore, the operator may have moved the old data back.
+    let note = restored.read()?.filter(|it| is_new || !it.is_empty());
     let failed =
         || format!("a restore into {} has failed; repeat it, or empty the directory", directory.display());
     let restore = note.as_ref().map(|it| it.split_once(' ').with_context(failed)).transpose()?;
@@ -58,8 +60,13 @@ pub(crate) async fn start(
         };
         match restore {
             Some((old, _)) => await_other_cluster(connect, old).await,
-            None if is_added_as_learner(connect, &IsAddedAsLearner(peer_urls)).await? => learner.write("")?,
-            None => learner.remove()?,
+            None => match addition(connect, &HowAdded(peer_urls)).await? {
+                Addition::Voter => learner.remove()?,
+                Addition::Learner => learner.write("")?,
+                Addition::Undone => bail!(
+                    "the member with this peer URL was removed before it started; run `etcdctl member add` again"
+                ),
+            },
         }
     }
     let may_vote = learner.read()?.is_none();
@@ -98,11 +105,11 @@ async fn await_other_cluster(connect: impl Fn() -> Remote, old: &str) {
     }
 }
 
-async fn is_added_as_learner(connect: impl Fn() -> Remote, query: &IsAddedAsLearner) -> anyhow::Result<bool> {
+async fn addition(connect: impl Fn() -> Remote, query: &HowAdded) -> anyhow::Result<Addition> {
     loop {
         match connect().client::<Etcd>().ask(query).await {
             // Release 2078c7b4 doesn't know the query. The join itself reports any other refusal.
-            Err(CallError::Refused(_)) => return Ok(false),
+            Err(CallError::Refused(_)) => return Ok(Addition::Voter),
             Err(error @ (CallError::Unavailable(_) | CallError::Unknown(_))) => {
                 tracing::warn!("can't join the cluster yet: {error}");
             }

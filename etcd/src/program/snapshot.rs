@@ -11,6 +11,7 @@ use synod::{Config, RecoveryOptions};
 use synod_etcd::Etcd;
 use synod_etcd::internal::{read_snapshot, short_cluster_id};
 
+use crate::joining::has_data;
 use crate::markers::{Marker, RESTORED};
 use crate::url::{self, Url};
 
@@ -62,11 +63,11 @@ pub(crate) struct ClientFlags {
     write_out: Vec<String>,
 }
 
-/// Keeps a node from starting on this directory if it is empty, and returns whether it is. A script may go on after a restore has failed.
+/// Keeps a new node from starting on this directory, and returns whether it is empty. A script may go on after a restore has failed.
 pub(crate) fn reserve(directory: &Path) -> anyhow::Result<bool> {
     let mut names = directory.read_dir().into_iter().flatten().flatten().map(|it| it.file_name());
     let is_empty = names.all(|it| it == RESTORED || it == "lost+found");
-    if is_empty {
+    if !has_data(directory) {
         Marker::new(directory, RESTORED).write("")?;
     }
     Ok(is_empty)
@@ -122,7 +123,8 @@ impl Restore {
         let file = converted.as_ref().map_or(self.file.clone(), |it| it.path().join("backup"));
         let mut options = RecoveryOptions::default();
         options.clock_offset = self.clock_offset;
-        if is_empty {
+        // From here on, the restore reserves the directory itself.
+        if !has_data(&directory) {
             marker.remove()?;
         }
         backup::restore_with(file, &directory, &options, |_, _| ()).map_err(explain)?;

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use synod::CowMap;
 
 use crate::error::{PEER_URL_EXISTS, Refusal, TOO_MANY_MEMBERS};
@@ -12,6 +13,19 @@ use crate::wire::cluster::Member;
 use crate::wire::log::Reservation;
 
 const MAX_RESERVATIONS: usize = 64;
+/// How many undone reservations are remembered.
+const MAX_UNDONE: u64 = 64;
+
+/// How a new node may join.
+#[derive(Serialize, Deserialize)]
+pub enum Addition {
+    /// It was added as a voter, or not at all.
+    Voter,
+    /// It was added as a learner, and isn't promoted yet.
+    Learner,
+    /// It must not join, because it was added and then removed. Nobody expects the quorum to depend on it.
+    Undone,
+}
 
 /// A clone takes constant time.
 #[derive(Clone, Default)]
@@ -19,7 +33,19 @@ pub(crate) struct Reservations(pub(super) CowMap<u64, Arc<Reservation>>);
 
 impl Reservations {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Reservation> {
+        self.including_undone().filter(|it| it.undone == 0)
+    }
+
+    pub(super) fn including_undone(&self) -> impl Iterator<Item = &Reservation> {
         self.0.values().map(|it| &**it)
+    }
+
+    pub(crate) fn addition(&self, urls: &[String]) -> Addition {
+        match self.including_undone().filter(|it| overlap(&it.peer_urls, urls)).min_by_key(|it| it.node) {
+            Some(it) if it.undone != 0 => Addition::Undone,
+            Some(it) if it.is_learner => Addition::Learner,
+            _ => Addition::Voter,
+        }
     }
 
     /// The id under which etcd's clients know a node.
@@ -30,7 +56,7 @@ impl Reservations {
     pub(super) fn change(&mut self, new: &Reservation) -> Result<(), Refusal> {
         let others = || self.iter().filter(|it| it.id != new.id);
         if new.peer_urls.is_empty() {
-            self.0.remove(&new.id);
+            self.remove(new.id);
         } else if others().any(|it| it.awaits(&new.peer_urls)) {
             return Err(PEER_URL_EXISTS);
         } else if others().count() >= MAX_RESERVATIONS {
@@ -38,12 +64,28 @@ impl Reservations {
         } else {
             let node = self.0.get(&new.id).map_or(new.node, |old| old.node);
             self.0.insert(new.id, Arc::new(Reservation { node, ..new.clone() }));
+            self.forget_undone(|it| overlap(&it.peer_urls, &new.peer_urls));
         }
         Ok(())
     }
 
+    fn remove(&mut self, id: u64) {
+        let Some(unstarted) = self.0.remove(&id).filter(|it| it.node == 0) else { return };
+        let undone = self.including_undone().map(|it| it.undone).max().unwrap_or(0).saturating_add(1);
+        self.0.insert(id, Arc::new(Reservation { undone, ..Reservation::clone(&unstarted) }));
+        self.forget_undone(|it| undone - it.undone >= MAX_UNDONE);
+    }
+
+    fn forget_undone(&mut self, is_outdated: impl Fn(&Reservation) -> bool) {
+        let outdated = self.including_undone().filter(|it| it.undone != 0 && is_outdated(it));
+        for id in Vec::from_iter(outdated.map(|it| it.id)) {
+            self.0.remove(&id);
+        }
+    }
+
     /// Gives a node the reservation for its URL, if there is one.
     pub(super) fn claim(&mut self, node: &Member) {
+        self.forget_undone(|it| overlap(&it.peer_urls, &node.peer_urls));
         let found = self.iter().find(|it| it.awaits(&node.peer_urls)).cloned();
         if let Some(found) = found.filter(|_| self.member_id(node.id) == node.id) {
             self.0.insert(found.id, Arc::new(Reservation { node: node.id, ..found }));

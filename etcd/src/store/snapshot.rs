@@ -71,7 +71,7 @@ impl State {
         let head = Head {
             format: if accounts.is_none() && self.reservations.0.is_empty() { 1 } else { FORMAT },
             accounts,
-            reservations: self.reservations.iter().cloned().collect(),
+            reservations: self.reservations.including_undone().cloned().collect(),
             index: self.index,
             revision: history.revision,
             compacted: history.compacted,

@@ -61,8 +61,8 @@ messages! {
     Caller { name: String = 1, stamp: u64 = 2, is_server: bool = 3, }
 
     /// The id that `member add` has promised for these URLs. `node` is zero until a node has announced one of them. As a command, it adds or
-    /// changes a reservation, or removes it if it has no URLs.
-    Reservation { id: u64 = 1, peer_urls: Vec<String> = 2, is_learner: bool = 3, node: u64 = 4, }
+    /// changes a reservation, or removes it if it has no URLs. `undone` numbers those that were removed before their node started, from 1.
+    Reservation { id: u64 = 1, peer_urls: Vec<String> = 2, is_learner: bool = 3, node: u64 = 4, undone: u64 = 5, }
 }
 
 messages! {
