@@ -7,6 +7,7 @@ mod limits;
 mod order;
 mod pipe;
 mod positional;
+mod trail;
 mod window;
 
 use std::io::{self, Read};
@@ -14,7 +15,8 @@ use std::io::{self, Read};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use cbor::{Origin, Summary};
+pub(crate) use cbor::Proof;
+use cbor::{Origin, Sent, Summary};
 pub(crate) use error::CodecError;
 pub use legacy::Legacy;
 pub(crate) use limits::{Limits, large_stack, with_large_stack};
@@ -189,23 +191,35 @@ impl Draft {
     }
 }
 
-/// Encodes a state as CBOR into a pipe, and returns the value that the bytes decode to. `None` if the round trip can't be checked, because the
-/// state encodes differently each time.
+/// What the check of a state has found.
+pub(crate) enum Piped<T> {
+    /// Its pieces have given the proof that was asked for.
+    Proven,
+    Decoded(T),
+    /// It encodes differently each time, so it can't be checked.
+    Unstable,
+}
+
+/// Encodes a state as CBOR into a pipe, and checks that it reads back.
 ///
-/// The decoded copy takes the place of the encoding in memory, chunk by chunk. Decoding while the state is encoded would save no more, and could
-/// deadlock: `Serialize` and `Deserialize` may share a lock, such as that of a string interner.
+/// If it has to be checked whole, the decoded copy takes the place of the encoding in memory, chunk by chunk.
 pub(crate) fn pipe_state<T: Serialize + DeserializeOwned>(
     state: &T,
     pipe: Pipe,
-) -> Result<Option<T>, CodecError> {
-    let (sent, mut window) = pipe.send(cbor::encode_in_chunks(state, Limits::STATE)?)?;
+    proof: Proof,
+) -> Result<Piped<T>, CodecError> {
+    let (sent, mut window) = match cbor::send(state, pipe, proof)? {
+        Sent::Proven => return Ok(Piped::Proven),
+        Sent::Unstable => return Ok(Piped::Unstable),
+        Sent::Unproven(sent, window) => (sent, window),
+    };
     if let Some(read) = cbor::stream(&mut window, &[], Limits::STATE) {
-        return Ok(Some(read));
+        return Ok(Piped::Decoded(read));
     }
     drop(window);
     // Some states can only be checked with their whole encoding in memory: see `stream_state`.
     let (bytes, read) = Format::Cbor.draft(state, Limits::STATE)?.read_back()?;
-    Ok((Checksum::of(&[bytes]) == sent).then_some(read))
+    Ok(if Checksum::of(&[bytes]) == sent { Piped::Decoded(read) } else { Piped::Unstable })
 }
 
 /// Decodes a state of `len` bytes, with its [mark](Format::mark), and buffers little more than its longest string.

@@ -10,7 +10,8 @@ use synod_transport::service::Frozen;
 use synod_transport::store::StoreError;
 
 use crate::codec::{
-    CodecError, Draft, Format, Limits, Pipe, decode_foreign, pipe_state, stream_state, with_large_stack,
+    CodecError, Draft, Format, Limits, Pipe, Piped, Proof, decode_foreign, pipe_state, stream_state,
+    with_large_stack,
 };
 use crate::digest::{Fingerprint, FrozenFingerprint};
 use crate::freezing::{Deferred, encode_at_once_from_now_on, freeze};
@@ -146,7 +147,7 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
     }
 
     fn freeze_as(&self, format: Format) -> Result<Frozen, StoreError> {
-        let draft = move |state: &T, pipe| StateDraft::attempt(format, state, pipe);
+        let draft = move |state: &T, pipe| StateDraft::attempt(format, state, pipe, Proof::Readable);
         Ok(frozen(format.mark(), freeze(self, draft, move |draft| Ok((&[][..], checked(draft, format)?)))))
     }
 
@@ -158,11 +159,12 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
     /// Hashes the state after a round trip through CBOR, so that it matches a restarted replica, whose values are normalised. If the round trip
     /// fails, the live state is hashed.
     fn freeze_fingerprint(&self) -> Result<FrozenFingerprint, StoreError> {
-        let both =
-            |state: &T, pipe| Ok((Fingerprint::of(state)?, StateDraft::attempt(Format::Cbor, state, pipe)?));
+        let both = |state: &T, pipe| {
+            Ok((Fingerprint::of(state)?, StateDraft::attempt(Format::Cbor, state, pipe, Proof::Unchanged)?))
+        };
         let fingerprint = freeze(self, both, |(live, draft)| match draft.and_then(StateDraft::read_back) {
-            Ok((_, restored)) => Fingerprint::of(&restored),
-            Err(_) => Ok(live),
+            Ok((_, Some(restored))) => Fingerprint::of(&restored),
+            Ok((_, None)) | Err(_) => Ok(live),
         });
         Ok(Box::new(move || Ok(fingerprint.compute(&mut io::sink())??)))
     }
@@ -181,8 +183,8 @@ pub fn from_snapshot<T: DeserializeOwned>(snapshot: &[u8]) -> Option<T> {
 /// The encoding of a state.
 enum StateDraft<T> {
     Whole(Draft),
-    /// The bytes have gone into a pipe. This is the value that they decode to.
-    Piped(T),
+    /// The bytes have gone into a pipe. This is the value that they decode to, unless they were checked in pieces.
+    Piped(Option<T>),
 }
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> StateDraft<T> {
@@ -192,20 +194,25 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> StateDraft<T> {
         format: Format,
         state: &T,
         pipe: Option<Pipe>,
+        proof: Proof,
     ) -> Result<Result<Self, CodecError>, CodecError> {
         let Some(pipe) = pipe.filter(|_| format == Format::Cbor) else {
             return Ok(format.draft(state, Limits::STATE).map(Self::Whole));
         };
-        match pipe_state(state, pipe).transpose() {
-            Some(read) => Ok(read.map(Self::Piped)),
-            None => Err(encode_at_once_from_now_on(TypeId::of::<T>(), "it is written differently each time")),
+        match pipe_state(state, pipe, proof) {
+            Ok(Piped::Proven) => Ok(Ok(Self::Piped(None))),
+            Ok(Piped::Decoded(read)) => Ok(Ok(Self::Piped(Some(read)))),
+            Err(error) => Ok(Err(error)),
+            Ok(Piped::Unstable) => {
+                Err(encode_at_once_from_now_on(TypeId::of::<T>(), "it is written differently each time"))
+            }
         }
     }
 
     /// Like [`Draft::read_back`]. Returns only the bytes that haven't gone into a pipe.
-    fn read_back(self) -> Result<(Vec<u8>, T), CodecError> {
+    fn read_back(self) -> Result<(Vec<u8>, Option<T>), CodecError> {
         match self {
-            Self::Whole(draft) => draft.read_back(),
+            Self::Whole(draft) => draft.read_back().map(|(bytes, read)| (bytes, Some(read))),
             Self::Piped(read) => Ok((Vec::new(), read)),
         }
     }

@@ -9,6 +9,7 @@ mod lost;
 mod names;
 mod number;
 mod output;
+mod pieces;
 mod read;
 mod renames;
 mod tags;
@@ -21,11 +22,14 @@ use serde::de::DeserializeOwned;
 use super::error::CodecError;
 use super::limits::Limits;
 use super::order::{Histogram, same_but_for_order};
+use super::pipe::Pipe;
 use super::window::Window;
 
 use item::Document;
 pub(super) use lost::Origin;
 pub(super) use output::{Encoded, Summary};
+pub(crate) use pieces::Proof;
+pub(super) use pieces::Sent;
 use read::{Doubts, RenamedField};
 use renames::Renames;
 
@@ -42,8 +46,22 @@ pub(super) fn append(value: &impl Serialize, limits: Limits, out: Vec<u8>) -> Re
     write::write(value, Encoded::plain(out), limits.depth).map(|encoded| encoded.bytes)
 }
 
-pub(super) fn encode_in_chunks(value: &impl Serialize, limits: Limits) -> Result<Vec<Vec<u8>>, CodecError> {
-    write::write(value, Encoded::in_chunks(), limits.depth).map(Encoded::into_chunks)
+/// Encodes a state into a pipe, and checks it [in pieces](pieces) if that is possible.
+pub(super) fn send<T: Serialize + DeserializeOwned>(
+    state: &T,
+    pipe: Pipe,
+    proof: Proof,
+) -> Result<Sent, CodecError> {
+    const DEPTH: usize = Limits::STATE.depth;
+    let subject = pieces::Subject {
+        encode: &|out| write::write(state, out, DEPTH),
+        decodes: |window| read::read_from::<T>(window, DEPTH, Origin::Unknown, None).is_ok(),
+        recode: |piece| {
+            let (value, doubts) = read::read::<T>(piece, DEPTH, Origin::Unknown, None)?;
+            Ok((append(&value, Limits::STATE, Vec::with_capacity(piece.len()))?, doubts))
+        },
+    };
+    pieces::send(&subject, pipe, proof)
 }
 
 /// Like `encode`, and also records which items are structs, variants or sets.

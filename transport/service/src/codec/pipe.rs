@@ -7,21 +7,25 @@ use synod_transport::store::snapshot::crc32c;
 
 use super::error::CodecError;
 use super::limits::beside_large_stack;
-use super::window::{QUEUE, Window};
+use super::window::{CHUNK_BYTES, QUEUE};
 
 /// The sending end, which the encoder holds.
-pub(crate) struct Pipe(SyncSender<Vec<u8>>);
+pub(crate) struct Pipe {
+    sender: SyncSender<Vec<u8>>,
+    chunk: Vec<u8>,
+    sent: Checksum,
+}
 
 /// The receiving end, which the snapshot's writer holds.
 pub(crate) struct Outlet(Receiver<Vec<u8>>);
 
 /// The length and the CRC-32C of an encoding.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Checksum(usize, u32);
 
 pub(crate) fn pipe() -> (Pipe, Outlet) {
     let (sender, receiver) = sync_channel(QUEUE);
-    (Pipe(sender), Outlet(receiver))
+    (Pipe { sender, chunk: Vec::new(), sent: Checksum::default() }, Outlet(receiver))
 }
 
 impl Outlet {
@@ -32,17 +36,31 @@ impl Outlet {
 }
 
 impl Pipe {
-    /// Sends a copy of all chunks. Returns their checksum, and a window over them that frees each chunk once it has been read.
-    pub(super) fn send(self, chunks: Vec<Vec<u8>>) -> Result<(Checksum, Window), CodecError> {
-        for chunk in &chunks {
-            self.0.send(chunk.clone()).map_err(|_| CodecError::new("its bytes can't be written"))?;
+    pub(super) fn write(&mut self, mut bytes: &[u8]) -> Result<(), CodecError> {
+        while let Some((first, rest)) = bytes.split_at_checked(CHUNK_BYTES - self.chunk.len()) {
+            self.chunk.extend_from_slice(first);
+            self.flush()?;
+            bytes = rest;
         }
-        Ok((Checksum::of(&chunks), Window::over(chunks)))
+        self.chunk.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    /// Returns the checksum of all that was written.
+    pub(super) fn flush(&mut self) -> Result<Checksum, CodecError> {
+        self.sent = self.sent.with(&self.chunk);
+        let chunk = core::mem::take(&mut self.chunk);
+        self.sender.send(chunk).map_err(|_| CodecError::new("its bytes can't be written"))?;
+        Ok(self.sent)
     }
 }
 
 impl Checksum {
     pub(super) fn of(chunks: &[Vec<u8>]) -> Self {
-        chunks.iter().fold(Self(0, 0), |Self(len, crc), chunk| Self(len + chunk.len(), crc32c(crc, chunk)))
+        chunks.iter().fold(Self::default(), |sum, chunk| sum.with(chunk))
+    }
+
+    fn with(self, bytes: &[u8]) -> Self {
+        Self(self.0 + bytes.len(), crc32c(self.1, bytes))
     }
 }

@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
 
 use super::limits::beside_large_stack;
 use super::order::Histogram;
+use super::trail::Trail;
 
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
 /// How many chunks wait for the decoder.
@@ -23,6 +24,7 @@ pub(super) struct Window {
     pending: u64,
     /// The histogram of all bytes that have arrived in `buffer` so far.
     pub(super) histogram: Histogram,
+    pub(super) trail: Option<Trail>,
 }
 
 /// Runs `decode` on a thread with a large stack. `None` unless it succeeds and consumes exactly `len` bytes.
@@ -51,7 +53,14 @@ fn feed(stream: &mut dyn Read, chunks: SyncSender<Vec<u8>>) -> io::Result<()> {
 
 impl Window {
     fn new(chunks: Receiver<Vec<u8>>, len: u64) -> Self {
-        Self { chunks, buffer: Vec::new(), start: 0, pending: len, histogram: Histogram::default() }
+        Self {
+            chunks,
+            buffer: Vec::new(),
+            start: 0,
+            pending: len,
+            histogram: Histogram::default(),
+            trail: None,
+        }
     }
 
     /// A window over chunks that are already in memory.

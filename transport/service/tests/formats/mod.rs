@@ -8,6 +8,7 @@ mod freezing;
 mod generated;
 mod losses;
 mod normalising;
+pub(crate) mod pieces;
 mod piping;
 mod renames;
 pub(crate) mod shapes;

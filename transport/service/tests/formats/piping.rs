@@ -19,7 +19,7 @@ fn large<V: Clone>(value: impl Fn(u32) -> V) -> CowMap<Bytes, (V, Bytes)> {
     (0..KEYS).map(|at| (format!("{at:04}").into(), (value(at), Bytes::from_static(&[7; 300])))).collect()
 }
 
-fn snapshot(state: &impl State) -> io::Result<Vec<u8>> {
+pub(super) fn snapshot(state: &impl State) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     state.freeze_as(Format::Cbor).unwrap()(&mut bytes).map(|()| bytes)
 }

@@ -11,6 +11,7 @@ use serde::de::Visitor;
 
 use super::head::{BYTES, Head, TEXT, split};
 use crate::codec::error::CodecError;
+use crate::codec::trail::is_derived;
 use crate::codec::window::Window;
 
 type Read<T> = Result<T, CodecError>;
@@ -49,6 +50,20 @@ pub(super) trait Input<'de> {
     fn offset(&self) -> Option<usize>;
 
     fn remaining(&self) -> usize;
+
+    /// Reports the type that is asked for at this depth, for a [trail](crate::codec::trail).
+    #[inline]
+    fn expect(&mut self, _depth: usize, _type_name: &'static str) {}
+
+    /// Reports the types of a visitor and of its result.
+    #[inline]
+    fn visit(&mut self, _depth: usize, _types: (&str, &str)) {}
+
+    /// Whether a newtype's visitor must get a sequence, because only that reveals which type it asks for.
+    #[inline]
+    fn unwraps(&self, _visitor: &str) -> bool {
+        false
+    }
 }
 
 impl<'de> Input<'de> for Decoder<'de> {
@@ -181,6 +196,25 @@ impl<'de> Input<'de> for &mut Window {
 
     fn remaining(&self) -> usize {
         Window::remaining(self)
+    }
+
+    #[inline]
+    fn expect(&mut self, depth: usize, type_name: &'static str) {
+        if let Some(trail) = &mut self.trail {
+            trail.expect(depth, type_name);
+        }
+    }
+
+    #[inline]
+    fn visit(&mut self, depth: usize, types: (&str, &str)) {
+        let remaining = Window::remaining(self);
+        if let Some(trail) = &mut self.trail {
+            trail.visit(depth, types, remaining);
+        }
+    }
+
+    fn unwraps(&self, visitor: &str) -> bool {
+        self.trail.is_some() && is_derived(visitor)
     }
 }
 

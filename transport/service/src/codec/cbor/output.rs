@@ -1,7 +1,9 @@
 //! Where the serializer puts its items. CBOR doesn't tell a struct from a map, a set from a list, or a variant from a string, so the
 //! serializer also reports which is which.
 
+use core::cell::RefCell;
 use core::convert::Infallible;
+use std::rc::Rc;
 
 use minicbor::Decoder;
 use minicbor::encode::Write;
@@ -46,6 +48,21 @@ pub(super) trait Output: Write<Error = Infallible> {
 
     /// Reports a field that `skip_serializing_if` leaves out.
     fn skip(&mut self) {}
+
+    /// This output, if it can have an observer.
+    fn encoded(&mut self) -> Option<&mut Encoded> {
+        None
+    }
+}
+
+/// Takes part in writing each `CowMap` that isn't inside another.
+pub(super) trait MapObserver {
+    /// Writes the head of the map, and returns whether its entries are wanted.
+    fn begin_map(&mut self, out: &mut Encoded, len: usize) -> Result<bool, CodecError>;
+
+    fn end_entry(&mut self, _out: &mut Encoded, _is_last: bool) -> Result<(), CodecError> {
+        Ok(())
+    }
 }
 
 /// An encoding, with marks if they were asked for.
@@ -55,20 +72,29 @@ pub(in crate::codec) struct Encoded {
     marks: Option<Vec<(usize, ItemType)>>,
     /// If the encoding is split, the chunks before `bytes`.
     chunks: Option<Vec<Vec<u8>>>,
+    pub(super) observer: Option<Rc<RefCell<dyn MapObserver>>>,
 }
 
 impl Encoded {
     #[inline]
     pub(super) fn plain(bytes: Vec<u8>) -> Self {
-        Self { bytes, marks: None, chunks: None }
+        Self { bytes, marks: None, chunks: None, observer: None }
     }
 
     pub(super) fn marked() -> Self {
-        Self { bytes: Vec::new(), marks: Some(Vec::new()), chunks: None }
+        Self { bytes: Vec::new(), marks: Some(Vec::new()), chunks: None, observer: None }
     }
 
     pub(super) fn in_chunks() -> Self {
-        Self { bytes: Vec::with_capacity(CHUNK_BYTES), marks: None, chunks: Some(Vec::new()) }
+        Self { bytes: Vec::with_capacity(CHUNK_BYTES), marks: None, chunks: Some(Vec::new()), observer: None }
+    }
+
+    pub(super) fn observed_by(self, observer: Rc<RefCell<dyn MapObserver>>) -> Self {
+        Self { observer: Some(observer), ..self }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.chunks.iter().flatten().map(Vec::len).sum::<usize>() + self.bytes.len()
     }
 
     pub(super) fn into_chunks(self) -> Vec<Vec<u8>> {
@@ -172,6 +198,11 @@ impl Write for Encoded {
 }
 
 impl Output for Encoded {
+    #[inline]
+    fn encoded(&mut self) -> Option<&mut Encoded> {
+        Some(self)
+    }
+
     #[inline]
     fn mark(&mut self, mark: ItemType) {
         if let Some(marks) = &mut self.marks {

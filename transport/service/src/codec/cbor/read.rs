@@ -45,6 +45,8 @@ pub(super) struct Doubts {
     /// Whether serde has buffered a map or an array, so that fields may have been dropped unseen.
     pub(super) may_have_buffered_fields: bool,
     pub(super) has_unknown_variant: bool,
+    /// Whether a type has let the input decide what it is, as an untagged enum does.
+    pub(super) has_untyped_value: bool,
     /// The keys that were read as a field with another name, in order.
     pub(super) renamed: Vec<RenamedField>,
     /// Whether serde has buffered any value, or read keys or elements that may be equal. A stream has no offsets, so it sets this instead of
@@ -76,6 +78,7 @@ pub(super) fn read_from<'de, T: DeserializeOwned>(
 ) -> Read<(T, Doubts)> {
     let (doubts, fields) = Default::default();
     let mut reader = Reader { input, depth: 0, max_depth, origin, doubts, fields, renames };
+    reader.input.expect(0, type_name::<T>());
     let value = T::deserialize(&mut reader)?;
     match reader.input.remaining() {
         0 => Ok((value, reader.doubts)),
@@ -97,6 +100,7 @@ struct Reader<'de, I> {
 impl<'de, I: Input<'de>> Reader<'de, I> {
     /// Reads the next item, whatever it is. The visitor refuses what it doesn't expect.
     fn item<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
+        self.input.visit(self.depth, (type_name::<V>(), type_name::<V::Value>()));
         match self.input.head()? {
             Head::Array(left) => {
                 let mut items = self.items(left);
@@ -136,6 +140,11 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
 
     fn byte_sequence<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
         SeqDeserializer::new(self.input.byte_string()?.iter().copied()).deserialize_any(visitor)
+    }
+
+    fn child<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value> {
+        self.input.expect(self.depth + 1, type_name::<S::Value>());
+        self.nested(|reader| seed.deserialize(reader))
     }
 
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Read<T>) -> Read<T> {
@@ -310,7 +319,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        self.doubts.is_unseen = true;
+        (self.doubts.is_unseen, self.doubts.has_untyped_value) = (true, true);
         // The initial bytes of arrays and maps.
         self.doubts.may_have_buffered_fields |= matches!(self.input.initial_byte(), Some(0x80..=0xbf));
         self.item(visitor)
@@ -358,6 +367,10 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
         if name == "$serde_json::private::RawValue" {
             return self.item(visitor);
         }
+        if self.input.unwraps(type_name::<V>()) {
+            self.input.visit(self.depth, (type_name::<V>(), type_name::<V::Value>()));
+            return visitor.visit_seq(&mut self.items(Some(1)));
+        }
         self.nested(|reader| visitor.visit_newtype_struct(reader))
     }
 
@@ -388,7 +401,7 @@ impl<'de, I: Input<'de>> Items<'_, 'de, I> {
         if !has_next(&mut self.reader.input, &mut self.left)? {
             return Ok(None);
         }
-        self.reader.nested(|reader| seed.deserialize(reader)).map(Some)
+        self.reader.child(seed).map(Some)
     }
 
     /// The size hint, capped at the remaining bytes so that a false length can't reserve much memory. Every item takes at least a byte.
@@ -437,7 +450,7 @@ impl<'de, I: Input<'de>> de::MapAccess<'de> for Items<'_, 'de, I> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value> {
-        self.reader.nested(|reader| seed.deserialize(reader))
+        self.reader.child(seed)
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -491,7 +504,7 @@ impl<'de, I: Input<'de>> de::VariantAccess<'de> for Variant<'_, 'de, I> {
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Read<S::Value> {
-        self.data()?.nested(|reader| seed.deserialize(reader))
+        self.data()?.child(seed)
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Read<V::Value> {

@@ -9,6 +9,7 @@ use serde::ser::{self, Serialize};
 use super::output::{ItemType, Output, Role};
 use super::tags;
 use crate::codec::error::CodecError;
+use crate::codec::trail::is_cow_map;
 
 type Done = Result<(), CodecError>;
 
@@ -61,6 +62,29 @@ impl<W: Output> Writer<W> {
     fn variant(&mut self, owner: &'static str, index: u32, name: &str) -> Result<&mut Self, CodecError> {
         self.mark(Role::Variant { owner, index }).item().map(1)?.str(name)?;
         Ok(self)
+    }
+
+    /// Writes a `CowMap` with the output's observer, and returns whether there is one. `entry` writes the next entry.
+    fn observed_map(
+        &mut self,
+        len: usize,
+        entry: &mut dyn FnMut(&mut Self) -> Done,
+    ) -> Result<bool, CodecError> {
+        let Some(out) = self.item().writer_mut().encoded() else { return Ok(false) };
+        // Maps inside this one find no observer.
+        let Some(observer) = out.observer.take() else { return Ok(false) };
+        let wanted = if observer.borrow_mut().begin_map(out, len)? { len } else { 0 };
+        for count in 1..=wanted {
+            entry(self)?;
+            self.out
+                .writer_mut()
+                .encoded()
+                .map_or(Ok(()), |out| observer.borrow_mut().end_entry(out, count == len))?;
+        }
+        if let Some(out) = self.out.writer_mut().encoded() {
+            out.observer = Some(observer);
+        }
+        Ok(true)
     }
 
     fn array(&mut self, len: Option<usize>) -> Result<Items<'_, W>, CodecError> {
@@ -168,7 +192,7 @@ impl<'a, W: Output> ser::Serializer for &'a mut Writer<W> {
         self.current = type_name::<I>();
         self.mark(Role::Sequence);
         let items = items.into_iter();
-        let len = Some(items.size_hint().0).filter(|len| items.size_hint().1 == Some(*len));
+        let len = exact_len(&items);
         let packed = len.filter(|_| type_name::<I::Item>() == type_name::<&u8>());
         let mut list = match packed {
             Some(len) => {
@@ -208,6 +232,25 @@ impl<'a, W: Output> ser::Serializer for &'a mut Writer<W> {
         self.mark(Role::Map).map(len)
     }
 
+    fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(self, entries: I) -> Done {
+        let mut entries = entries.into_iter();
+        let len = exact_len(&entries);
+        if let Some(len) = len.filter(|_| is_cow_map(type_name::<I>())) {
+            let mut entry = |writer: &mut Writer<W>| {
+                let (key, value) = entries.next().ok_or_else(|| CodecError::new("a map has ended early"))?;
+                writer.nested(&key).and_then(|()| writer.nested(&value))
+            };
+            if self.observed_map(len, &mut entry)? {
+                return Ok(());
+            }
+        }
+        let mut map = self.serialize_map(len)?;
+        for (key, value) in entries {
+            ser::SerializeMap::serialize_entry(&mut map, &key, &value)?;
+        }
+        map.finish()
+    }
+
     fn serialize_struct(self, owner: &'static str, len: usize) -> Result<Items<'a, W>, CodecError> {
         self.mark(Role::Struct { owner }).map(Some(len))
     }
@@ -227,6 +270,10 @@ impl<'a, W: Output> ser::Serializer for &'a mut Writer<W> {
     fn is_human_readable(&self) -> bool {
         true
     }
+}
+
+fn exact_len(items: &impl Iterator) -> Option<usize> {
+    Some(items.size_hint().0).filter(|len| items.size_hint().1 == Some(*len))
 }
 
 /// An array or a map that is being written.
