@@ -8,7 +8,8 @@ pub(crate) enum BackupRequest {
     /// Freeze the state after a linearizable read. Returns an id and an [`Origin`]. `measure` asks for an exact [`Chunk::total`] even if that takes
     /// another pass over the state. Answered with `Unsupported` if the cluster has groups, because the client's backup would omit them.
     Begin { measure: bool },
-    /// Return the next [`Chunk`], or an empty one if no data is ready within a second.
+    /// Return the next [`Chunk`], or an empty one if no data is ready within a second. Its number follows, counted from zero. Releases up to
+    /// 2078c7b4 neither send nor read that number.
     Read { id: u64 },
     /// Release the frozen state.
     Cancel { id: u64 },

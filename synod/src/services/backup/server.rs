@@ -17,7 +17,7 @@ use synod_transport::ids::{ClusterId, LogIndex};
 use synod_transport::store::snapshot::crc32c;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -41,8 +41,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits for a chunk. It is short because a stopping node waits for its open requests.
 const LONG_POLL: Duration = Duration::from_secs(1);
 
-/// A request for the next chunk.
-type Pull = oneshot::Sender<Result<Chunk, Response>>;
+/// A request for the next chunk and its number, with the end of its long poll.
+type Pull = (oneshot::Sender<Result<(Chunk, u64), Response>>, Instant);
 
 /// Which state is frozen. The file has the last command of the default group, and the commit index of any other.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -186,20 +186,21 @@ fn acquire(permits: &Arc<Semaphore>, limit: usize, what: &str) -> Result<OwnedSe
 
 async fn pull(pulls: &mpsc::Sender<Pull>) -> Result<Response, Response> {
     let (pull, chunk) = oneshot::channel();
-    pulls.send(pull).await.map_err(|_| ended())?;
+    pulls.send((pull, Instant::now() + LONG_POLL)).await.map_err(|_| ended())?;
     Ok(Response::postcard(&chunk.await.map_err(|_| ended())??))
 }
 
 /// Answers requests until the state ends or the client has gone. The writer fails then, because its queue is closed.
 async fn hand_out(mut chunks: mpsc::Receiver<io::Result<Chunk>>, mut pulls: mpsc::Receiver<Pull>) {
-    while let Ok(Some(pull)) = timeout(IDLE_TIMEOUT, pulls.recv()).await {
-        let chunk = match timeout(LONG_POLL, chunks.recv()).await {
+    for number in 0.. {
+        let Ok(Some((pull, due))) = timeout(IDLE_TIMEOUT, pulls.recv()).await else { return };
+        let chunk = match timeout_at(due, chunks.recv()).await {
             Ok(Some(chunk)) => chunk.map_err(failed),
             Ok(None) => Err(failed("the application has panicked")),
             Err(_) => Ok(Chunk::default()),
         };
         let is_last = chunk.as_ref().map_or(true, |chunk| chunk.checksum.is_some());
-        if pull.send(chunk).is_err() || is_last {
+        if pull.send(chunk.map(|it| (it, number))).is_err() || is_last {
             return;
         }
     }

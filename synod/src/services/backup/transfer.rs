@@ -1,8 +1,10 @@
-//! Fetches one frozen state from a leader, one chunk after the other.
+//! Fetches one frozen state from a leader, with several chunks in flight.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::error::BackupError;
@@ -14,6 +16,8 @@ use crate::services::admin::AdminError;
 
 /// How often the transfer of a state begins.
 const MAX_ATTEMPTS: u32 = 3;
+/// The most chunks that are requested or wait for their turn.
+const MAX_WINDOW: usize = 8;
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A frozen state on the leader. Dropping this releases it, if the leader is reachable. Otherwise it expires.
@@ -24,6 +28,13 @@ pub(crate) struct Transfer {
     /// The groups that have replicas in this state's catalog.
     pub(super) groups: Vec<u64>,
     is_complete: bool,
+    reads: JoinSet<Response>,
+    /// It grows with each numbered chunk, so that a small state costs few surplus requests.
+    window: usize,
+    received: BTreeMap<u64, Chunk>,
+    next_number: u64,
+    /// Why a read has failed. That is no error if it was beyond the end.
+    failure: Option<Response>,
 }
 
 impl Transfer {
@@ -43,7 +54,19 @@ impl Transfer {
         let ((id, origin), rest) = postcard::take_from_bytes(&reply).map_err(unexpected)?;
         let groups =
             if rest.is_empty() { Vec::new() } else { postcard::from_bytes(rest).map_err(unexpected)? };
-        Ok(Self { cluster, id, origin, groups, is_complete: false })
+        let (reads, received, next_number, failure) = Default::default();
+        Ok(Self {
+            cluster,
+            id,
+            origin,
+            groups,
+            is_complete: false,
+            reads,
+            window: 1,
+            received,
+            next_number,
+            failure,
+        })
     }
 
     /// Writes the state to the file, from this offset on.
@@ -83,13 +106,40 @@ impl Transfer {
     }
 
     pub(crate) async fn next(&mut self) -> Result<Chunk, AdminError> {
-        let chunk: Chunk =
-            match self.cluster.request(Request::Backup(BackupRequest::Read { id: self.id })).await {
-                Response::Done(reply) => postcard::from_bytes(&reply).map_err(unexpected)?,
-                response => return Err(failure(&response, "the backup was interrupted: ")),
+        loop {
+            if let Some(chunk) = self.received.remove(&self.next_number) {
+                (self.next_number, self.is_complete) = (self.next_number + 1, chunk.checksum.is_some());
+                return Ok(chunk);
+            }
+            while self.failure.is_none() && self.reads.len() + self.received.len() < self.window {
+                let (cluster, read) = (Arc::clone(&self.cluster), BackupRequest::Read { id: self.id });
+                self.reads.spawn(async move { cluster.request(Request::Backup(read)).await });
+            }
+            let Some(Ok(response)) = self.reads.join_next().await else {
+                let lost = Response::NotDone("a chunk was lost".to_owned());
+                return Err(failure(self.failure.as_ref().unwrap_or(&lost), "the backup was interrupted: "));
             };
-        self.is_complete = chunk.checksum.is_some();
-        Ok(chunk)
+            self.note(response)?;
+        }
+    }
+
+    fn note(&mut self, response: Response) -> Result<(), AdminError> {
+        let Response::Done(reply) = response else {
+            // Only one read learns why the leader can't write its state. The others find that the backup has ended.
+            if self.failure.is_none() || !response.is_temporary() {
+                self.failure = Some(response);
+            }
+            return Ok(());
+        };
+        let (chunk, rest): (Chunk, _) = postcard::take_from_bytes(&reply).map_err(unexpected)?;
+        let number = if rest.is_empty() {
+            self.next_number
+        } else {
+            self.window = MAX_WINDOW.min(self.window + usize::from(!chunk.bytes.is_empty()));
+            postcard::from_bytes(rest).map_err(unexpected)?
+        };
+        self.received.insert(number, chunk);
+        Ok(())
     }
 }
 
