@@ -3,6 +3,7 @@
 pub(crate) mod address_book;
 pub(crate) mod assembly;
 mod autopilot;
+pub(crate) mod batch;
 pub(crate) mod beacon;
 pub(crate) mod changes;
 mod checkpoint;

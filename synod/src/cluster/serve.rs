@@ -5,9 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 
-use crate::net::rpc::{Link, Request, Response, Router, Rpc, Server, Stopping, Target, serve};
+use crate::net::rpc::{
+    Calls, Link, Request, Response, Responses, Router, Rpc, Server, Stopping, Target, serve,
+};
 use crate::replica::group::DefaultReplica;
 use crate::replica::launch::StartedReplica;
 use crate::replica::lifecycle::{Gate, Lifecycle};
@@ -63,6 +66,19 @@ impl Rpc for Gated {
             },
             Err(why) => Response::NotDone(why.to_string()),
         }
+    }
+
+    fn call_all(&self, calls: Calls<'_>) -> Option<Responses<'_>> {
+        let (open, is_default) = (self.gate.enter().ok()?, calls.group.is_none());
+        Some(Box::pin(self.handler.call_all(calls)?.map(move |mut some| {
+            let _open = &open;
+            for (_, response) in &mut some {
+                if let (Response::Redirect(leader), true) = (&response, is_default) {
+                    *response = self.redirect(*leader);
+                }
+            }
+            some
+        })))
     }
 }
 
@@ -130,6 +146,14 @@ impl Rpc for Local {
         match node {
             None => self.handler.request(request),
             Some(node) => Box::pin(self.send_to(node, request)),
+        }
+    }
+
+    fn call_all(&self, calls: Calls<'_>) -> Option<Responses<'_>> {
+        let leader = calls.group.is_none().then(|| self.group.require_leader().err()?.target()).flatten();
+        match calls.via.or(leader.as_ref()) {
+            None => self.handler.call_all(calls),
+            via => self.router.call_all(Calls { via, ..calls }),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Requests of clients, operators, joining nodes and forwarding followers. `docs/rpc.md` specifies the wire format.
 
+mod calls;
 pub(crate) mod compat;
 mod connection;
 pub(crate) mod dial;
@@ -17,10 +18,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use synod_service::internal::ClientSession as Session;
+use futures_util::{FutureExt as _, StreamExt as _};
+use synod_service::internal::{Batch, Batcher, ClientSession as Session, NewCall, Ticket};
 use synod_service::{Answer, Ask, Cluster, WatchError};
 use synod_tcp::Role;
 use synod_transport::time::Instant;
+use tokio::runtime;
 
 use super::security::Caller;
 use crate::base::environment::Environment;
@@ -29,6 +32,7 @@ pub(crate) use crate::base::message::{
     Response, Stage,
 };
 use crate::base::retry::Retry;
+pub(crate) use calls::{Answered, Calls, Responses};
 pub(crate) use connection::Unsent;
 pub(crate) use dial::Target;
 pub(crate) use probe::Probe;
@@ -63,6 +67,12 @@ pub(crate) trait Rpc: Send + Sync {
         self.request(request)
     }
 
+    /// Makes many calls at the cost of one, and follows no redirect. `None` if nothing has happened and each needs a [`request`](Self::request)
+    /// of its own, for example because it may have to wait for a connection or a check.
+    fn call_all(&self, _calls: Calls<'_>) -> Option<Responses<'_>> {
+        None
+    }
+
     /// See [`Cluster::enter`].
     fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, Stopping> {
         Ok(None)
@@ -90,7 +100,11 @@ pub(crate) struct Link {
 
 impl Link {
     pub(crate) fn new(rpc: Arc<dyn Rpc>, environment: Environment) -> Self {
-        let cluster = Application { rpc: Arc::clone(&rpc), origin: tokio::time::Instant::now() };
+        let cluster = Application {
+            rpc: Arc::clone(&rpc),
+            origin: tokio::time::Instant::now(),
+            batcher: Batcher::default(),
+        };
         Self { rpc, session: Session::new(Arc::new(cluster)), environment }
     }
 }
@@ -119,6 +133,7 @@ pub(crate) fn until_final<'a>(
 struct Application {
     rpc: Arc<dyn Rpc>,
     origin: tokio::time::Instant,
+    batcher: Batcher<runtime::Id>,
 }
 
 #[async_trait]
@@ -129,16 +144,16 @@ impl Cluster for Application {
             Ask::Query(query) => Request::Query(query.clone()),
             Ask::Stale(query) => Request::Stale(query.clone()),
         };
-        match self.rpc.request(request).await {
-            Response::Done(reply) => Answer::Done(reply),
-            Response::NotDone(why) | Response::Busy(why) => Answer::NotDone(why),
-            Response::Refused(why)
-            | Response::Removed(why)
-            | Response::Unsupported(why)
-            | Response::Denied(why) => Answer::Refused(why),
-            Response::InDoubt(why) => Answer::InDoubt(why),
-            response => Answer::InDoubt(format!("unexpected response: {response}")),
+        answer(self.rpc.request(request).await)
+    }
+
+    fn join_batch(&self, call: &NewCall<'_>) -> Option<Ticket> {
+        let runtime = runtime::Handle::try_current().ok()?;
+        let (ticket, new) = self.batcher.join(runtime.id(), call);
+        if let Some(batch) = new {
+            runtime.spawn(send_batch(batch, Arc::clone(&self.rpc), self.origin));
         }
+        Some(ticket)
     }
 
     fn now(&self) -> Instant {
@@ -174,5 +189,30 @@ impl Cluster for Application {
 
     fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, String> {
         self.rpc.enter().map_err(|it| it.to_string())
+    }
+}
+
+async fn send_batch(batch: Batch, rpc: Arc<dyn Rpc>, origin: tokio::time::Instant) {
+    // A call that is redirected finds the leader alone.
+    let convert = |(at, it): (usize, Response)| (at, it.target().is_none().then(|| answer(it)));
+    let send = |requests: &[Bytes]| {
+        let responses = rpc.call_all(Calls { requests, ..Calls::default() })?;
+        Some(responses.map(move |some| some.into_iter().map(convert).collect()).boxed())
+    };
+    let sleep_until =
+        |due: Instant| tokio::time::sleep(due.since(Instant::ZERO.plus(origin.elapsed()))).boxed();
+    batch.run(send, sleep_until).await;
+}
+
+fn answer(response: Response) -> Answer {
+    match response {
+        Response::Done(reply) => Answer::Done(reply),
+        Response::NotDone(why) | Response::Busy(why) => Answer::NotDone(why),
+        Response::Refused(why)
+        | Response::Removed(why)
+        | Response::Unsupported(why)
+        | Response::Denied(why) => Answer::Refused(why),
+        Response::InDoubt(why) => Answer::InDoubt(why),
+        response => Answer::InDoubt(format!("unexpected response: {response}")),
     }
 }

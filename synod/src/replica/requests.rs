@@ -30,7 +30,11 @@ pub(crate) trait Serve: Sync {
 
     /// Proposes a request, and returns the response. A client's request must be [validated](AppType::validate) first.
     async fn propose(&self, request: Bytes) -> Response {
-        match self.handle().propose(request).await {
+        self.respond(self.handle().propose(request).await)
+    }
+
+    fn respond(&self, outcome: Result<Bytes, ProposeError>) -> Response {
+        match outcome {
             Ok(reply) => Response::Done(reply),
             Err(ProposeError::NotLeader { leader }) => self.redirect(leader),
             Err(error @ (ProposeError::Busy | ProposeError::Stopped | ProposeError::Stalled(_))) => {

@@ -49,7 +49,7 @@ impl Configured<'_> {
         }
     }
 
-    fn holds(&self) -> bool {
+    pub(crate) fn holds(&self) -> bool {
         !self.app.is_sql || self.feed.settings_hold_for(self.node.space.free_bytes())
     }
 

@@ -108,9 +108,13 @@ impl Space {
         }
     }
 
+    pub(crate) fn is_pacing(&self) -> bool {
+        *self.is_crowded.borrow()
+    }
+
     /// Lets a group's write wait while the shared log is crowded, for at most this time. That slows the writers down to the pace of the snapshots.
     pub(crate) async fn pace(&self, longest: Duration) {
-        if *self.is_crowded.borrow() {
+        if self.is_pacing() {
             let mut is_crowded = self.is_crowded.subscribe();
             // Boxed, so that this future stays small.
             Box::pin(tokio::time::timeout(longest, async { drop(is_crowded.wait_for(|it| !it).await) }))

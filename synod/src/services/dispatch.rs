@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::stream::poll_fn;
 use synod_node::Consistency;
 use synod_service::Format;
 use synod_service::internal::Feed;
@@ -19,7 +20,8 @@ use super::shared_log::SharedLog;
 use crate::base::environment::Environment;
 use crate::base::message::program::NodeDetails;
 use crate::base::metrics::{DIVERGED, SNAPSHOTS_FAILING, TIMERS_REFUSED};
-use crate::net::rpc::{Request, Response, Rpc};
+use crate::net::rpc::{Calls, Request, Response, Responses, Rpc};
+use crate::replica::batch::ProposedBatch;
 use crate::replica::erased::migration;
 use crate::replica::group::DefaultReplica;
 use crate::replica::metrics::labels;
@@ -96,19 +98,43 @@ impl Rpc for Services {
         };
         answered.unwrap_or_else(|failure| failure)
     }
+
+    fn call_all(&self, calls: Calls<'_>) -> Option<Responses<'_>> {
+        if let Some(group) = calls.group {
+            return self.groups.as_ref()?.call_all(group, calls);
+        }
+        // These are the steps of `call` that may have to wait.
+        let may_wait = self.group.versions.differ()
+            || self.log.must_read_format(calls.owner.is_some())
+            || !self.configured().holds();
+        if may_wait || self.check_replica().is_err() {
+            return None;
+        }
+        let mut batch = ProposedBatch::new(&*self.group, calls, |request| self.check_call(request));
+        Some(Box::pin(poll_fn(move |cx| batch.poll_next(cx, &*self.group))))
+    }
 }
 
 impl Services {
-    async fn call(&self, owner: Option<String>, request: Bytes) -> Result<Response, Response> {
+    fn check_replica(&self) -> Result<(), Response> {
         if self.log.is_lock_service() {
             // Clients would otherwise be able to end leases.
             return Err(Response::Refused(
                 "a lock service takes no commands from a `Client`; use `Locks`".to_owned(),
             ));
         }
-        self.group.require_leader()?;
+        self.group.require_leader().map(drop)
+    }
+
+    fn check_call(&self, request: &Bytes) -> Result<(), Response> {
         // Validate before proposing, because a replica that can't read an entry stalls.
-        (self.log.app.validate)(&request).map_err(Response::Refused)?;
+        (self.log.app.validate)(request).map_err(Response::Refused)?;
+        self.group.space.admit(|| (self.log.app.frees_space)(request))
+    }
+
+    async fn call(&self, owner: Option<String>, request: Bytes) -> Result<Response, Response> {
+        self.check_replica()?;
+        self.check_call(&request)?;
         if self.group.versions.differ() {
             let needs = Needs {
                 request: &request,
@@ -117,7 +143,6 @@ impl Services {
             };
             self.group.versions.admit(&self.group.changes, needs).await?;
         }
-        self.group.space.admit(|| (self.log.app.frees_space)(&request))?;
         // In format version 2, sessions have no owners.
         let is_migrated = (owner.is_some() || self.log.awaits_migration()) && self.log.is_migrated().await?;
         self.configured().prepare(&*self.group, &request).await?;

@@ -96,6 +96,11 @@ impl SharedLog {
             && !self.is_migrated.load(Ordering::Relaxed)
     }
 
+    /// Whether a call has to wait for [`is_migrated`](Self::is_migrated).
+    pub(super) fn must_read_format(&self, has_owner: bool) -> bool {
+        self.awaits_migration() || (has_owner && !self.is_migrated.load(Ordering::Relaxed))
+    }
+
     /// Whether the cluster has format version 3. Switches to it if the cluster was created for it.
     pub(super) async fn is_migrated(&self) -> Result<bool, Response> {
         if self.is_migrated.load(Ordering::Relaxed) {

@@ -185,6 +185,10 @@ impl<V> Handle<V> {
         outcome
     }
 
+    pub(crate) fn propose_all(&self, commands: &[(usize, impl AsRef<[u8]>)]) -> queue::Calls {
+        self.proposals.propose_all(commands, self.max_command)
+    }
+
     /// Runs a closure on the service, on the service's thread. Commands wait meanwhile, but heartbeats do not. If the closure panics, the node stops.
     ///
     /// # Errors

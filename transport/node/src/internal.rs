@@ -2,6 +2,7 @@
 
 use crate::error::SnapshotError;
 use crate::handle::Handle;
+pub use crate::queue::Calls;
 pub use crate::request::Part;
 
 /// Stores the next part of another replica's state. After the last part, that state is the latest snapshot, and the service is restored from it.
@@ -11,4 +12,9 @@ pub use crate::request::Part;
 /// If the store fails, or this node doesn't have the entry at which the state ends. Begin again then.
 pub async fn install<V>(handle: &Handle<V>, part: Part) -> Result<(), SnapshotError> {
     handle.ask_store(Some(part)).await.map(drop)
+}
+
+/// Like [`Handle::propose`] for each of these numbered commands, at the cost of one.
+pub fn propose_all<V>(handle: &Handle<V>, commands: &[(usize, impl AsRef<[u8]>)]) -> Calls {
+    handle.propose_all(commands)
 }

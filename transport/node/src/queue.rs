@@ -60,6 +60,14 @@ pub(crate) struct Call<'a> {
     slot: Option<usize>,
 }
 
+/// Proposals of one caller, each with its number. Dropping this withdraws those that are still queued.
+pub struct Calls {
+    table: Arc<Mutex<Table>>,
+    /// The number and the slot of each proposal without an outcome.
+    open: Vec<(usize, usize)>,
+    rejected: Vec<(usize, ProposeError)>,
+}
+
 #[derive(Default)]
 struct Table {
     slots: Vec<Slot>,
@@ -95,6 +103,24 @@ pub(crate) fn queue() -> (Sender, Receiver) {
 impl Sender {
     pub(crate) fn propose(&self, command: Bytes) -> Call<'_> {
         Call { table: &self.0, command: Some(command), slot: None }
+    }
+
+    /// Queues copies of the commands under one lock, except for those that are longer than `limit`.
+    pub(crate) fn propose_all(&self, commands: &[(usize, impl AsRef<[u8]>)], limit: usize) -> Calls {
+        let (mut open, mut rejected) = (Vec::with_capacity(commands.len()), Vec::new());
+        let mut table = lock(&self.0);
+        for (number, command) in commands {
+            match command.as_ref().len() {
+                len if len > limit => rejected.push((*number, ProposeError::TooLarge { len, limit })),
+                _ if table.is_closed => rejected.push((*number, ProposeError::Stopped)),
+                _ => {
+                    let command = table.copy(command.as_ref());
+                    open.push((*number, table.enqueue(Waker::noop().clone(), command)));
+                }
+            }
+        }
+        wake_driver(table);
+        Calls { table: Arc::clone(&self.0), open, rejected }
     }
 }
 
@@ -174,12 +200,16 @@ impl Receiver {
         self.wake_replaced();
     }
 
+    /// The proposals of a batch share their waker, which is woken once.
     fn wake_replaced(&mut self) {
+        let mut last: Option<Waker> = None;
         for slot in self.replaced.drain(..) {
-            if let Slot::Queued(caller, _) | Slot::Taken(caller) = slot {
-                caller.wake();
+            let (Slot::Queued(caller, _) | Slot::Taken(caller)) = slot else { continue };
+            if !last.as_ref().is_some_and(|it| it.will_wake(&caller)) {
+                last.replace(caller).into_iter().for_each(Waker::wake);
             }
         }
+        last.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -199,17 +229,9 @@ impl Call<'_> {
         if table.is_closed {
             return Poll::Ready(Err(ProposeError::Stopped));
         }
-        let slot = Slot::Queued(caller, table.keep(&mut command));
-        let at = table.free.pop().unwrap_or(table.slots.len());
-        match table.slots.get_mut(at) {
-            Some(free) => *free = slot,
-            None => table.slots.push(slot),
-        }
-        table.queued.push_back(at);
-        self.slot = Some(at);
-        let driver = table.driver.take();
-        drop(table);
-        driver.into_iter().for_each(Waker::wake);
+        let kept = if command.len() < COPY_BELOW { table.copy(&command) } else { take(&mut command) };
+        self.slot = Some(table.enqueue(caller, kept));
+        wake_driver(table);
         Poll::Pending
     }
 }
@@ -230,10 +252,7 @@ impl Future for Call<'_> {
             return Poll::Pending;
         }
         self.slot = None;
-        match table.release(at) {
-            Slot::Answered(outcome) => Poll::Ready(outcome),
-            _ => Poll::Ready(Err(ProposeError::Unknown)),
-        }
+        Poll::Ready(table.take_outcome(at))
     }
 }
 
@@ -246,11 +265,64 @@ impl Drop for Call<'_> {
     }
 }
 
+impl Calls {
+    /// Returns the outcomes that have become known, or `None` after the last one.
+    pub fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<Vec<(usize, Outcome)>>> {
+        let mut outcomes =
+            Vec::from_iter(self.rejected.drain(..).map(|(number, error)| (number, Err(error))));
+        let (mut earlier, count) = (Vec::new(), self.open.len());
+        let mut table = lock(&self.table);
+        self.open.retain(|&(number, at)| {
+            if let Some(Slot::Queued(caller, _) | Slot::Taken(caller)) = table.slots.get_mut(at) {
+                if !caller.will_wake(cx.waker()) {
+                    earlier.push(replace(caller, cx.waker().clone()));
+                }
+                return true;
+            }
+            outcomes.reserve(count.saturating_sub(outcomes.len()));
+            outcomes.push((number, table.take_outcome(at)));
+            false
+        });
+        drop(table);
+        match (outcomes.is_empty(), self.open.is_empty()) {
+            (false, _) => Poll::Ready(Some(outcomes)),
+            (true, true) => Poll::Ready(None),
+            (true, false) => Poll::Pending,
+        }
+    }
+}
+
+impl Drop for Calls {
+    fn drop(&mut self) {
+        for (_, at) in self.open.drain(..).filter(|_| !is_over()) {
+            let left = lock(&self.table).abandon(at);
+            drop(left);
+        }
+    }
+}
+
 impl Table {
-    /// Copies a short command, and takes a long one.
-    fn keep(&mut self, command: &mut Bytes) -> Bytes {
+    /// Returns the proposal's slot.
+    fn enqueue(&mut self, caller: Waker, command: Bytes) -> usize {
+        let (slot, at) = (Slot::Queued(caller, command), self.free.pop().unwrap_or(self.slots.len()));
+        match self.slots.get_mut(at) {
+            Some(free) => *free = slot,
+            None => self.slots.push(slot),
+        }
+        self.queued.push_back(at);
+        at
+    }
+
+    fn take_outcome(&mut self, at: usize) -> Outcome {
+        match self.release(at) {
+            Slot::Answered(outcome) => outcome,
+            _ => Err(ProposeError::Unknown),
+        }
+    }
+
+    fn copy(&mut self, command: &[u8]) -> Bytes {
         if command.len() >= COPY_BELOW {
-            return take(command);
+            return Bytes::copy_from_slice(command);
         }
         if self.buffer.capacity() < command.len() {
             self.buffer_bytes = BUFFER_BYTES.min(2 * self.buffer_bytes.max(command.len()));
@@ -289,6 +361,12 @@ impl Table {
         }
         held
     }
+}
+
+fn wake_driver(mut table: MutexGuard<'_, Table>) {
+    let driver = table.driver.take();
+    drop(table);
+    driver.into_iter().for_each(Waker::wake);
 }
 
 fn lock(table: &Mutex<Table>) -> MutexGuard<'_, Table> {

@@ -10,8 +10,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use synod_transport::time::Instant;
 
+use crate::answer::Ask;
 use crate::app::App;
-use crate::cluster::{Ask, Cluster, retry};
+use crate::cluster::{Cluster, retry};
 use crate::codec::{Format, MARK};
 use crate::connection::{Abandoned, ClientSession};
 use crate::error::CallError;
@@ -24,6 +25,7 @@ use crate::watch::Watch;
 ///
 /// Any number of tasks can use a client at once. Clones are cheap, and share its session and its connections. Up to
 /// [`MAX_IN_FLIGHT`](crate::MAX_IN_FLIGHT) commands are in flight, and further callers wait. Concurrent commands take effect in any order.
+/// A client of the crate `synod` sends them in batches, and each keeps its own reply, timeout and cancellation.
 ///
 /// - Write: [`call`](Self::call), [`call_fenced`](Self::call_fenced)
 /// - Read: [`ask`](Self::ask) for a typed [`Query`], [`query`](Self::query) for a read-only command
@@ -172,9 +174,9 @@ impl<A: App> Client<A> {
         loop {
             let mut turn = self.connection.turn(&self.abandoned, deadline).await?;
             let (format, command) = self.encode(command, fence.is_some(), deadline).await?;
-            let request = turn.request(fence.as_deref(), format, &command)?;
+            let attempt = self.connection.begin(turn.request(fence.as_deref(), format, &command)?, deadline);
             drop(command);
-            if let Some(outcome) = self.connection.call(&mut turn, request, deadline).await? {
+            if let Some(outcome) = self.connection.call(&mut turn, attempt, deadline).await? {
                 return reply_in(format, &outcome, CallError::NoReply);
             }
         }

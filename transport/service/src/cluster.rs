@@ -11,6 +11,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use synod_transport::time::Instant;
 
+use crate::answer::{Answer, Ask, NO_ANSWER};
+use crate::batch::{NewCall, Ticket};
 use crate::compat::read_refusal;
 use crate::error::{CallError, WatchError};
 
@@ -33,35 +35,17 @@ pub trait Cluster: Send + Sync {
         Err(WatchError::Unsupported)
     }
 
+    /// Adds a call to a batch, with a [`Batcher`](crate::internal::Batcher). Otherwise the client sends it with [`ask`](Self::ask).
+    #[doc(hidden)]
+    fn join_batch(&self, _call: &NewCall<'_>) -> Option<Ticket> {
+        None
+    }
+
     /// A call begins, and lasts as long as the result. A node that stops waits for it, and refuses later ones.
     #[doc(hidden)]
     fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, String> {
         Ok(None)
     }
-}
-
-/// What a client wants from a cluster.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Ask {
-    /// Propose this and return the service's reply.
-    Call(Bytes),
-    /// Ask the service this question, and return an answer that contains every acknowledged command.
-    Query(Bytes),
-    /// The same, but any node may answer from what it has applied.
-    Stale(Bytes),
-}
-
-/// The result of one attempt.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Answer {
-    /// The service's reply.
-    Done(Bytes),
-    /// Nothing happened. It can work later, or with another node.
-    NotDone(String),
-    /// Nothing happened, and it's pointless to ask again.
-    Refused(String),
-    /// It may have happened, or may still happen.
-    InDoubt(String),
 }
 
 /// The retry policy of all clients: exponential backoff, until the caller's deadline.
@@ -107,17 +91,28 @@ pub(crate) async fn before<F: Future>(
 }
 
 /// Sends a request until there is a reply or the time is up. Also returns whether an earlier attempt may have taken effect.
-pub(crate) async fn retry(
+pub(crate) fn retry<'a>(
+    cluster: &'a dyn Cluster,
+    ask: &'a Ask,
+    deadline: Instant,
+) -> impl Future<Output = Result<(Bytes, bool), CallError>> {
+    retry_after(None, cluster, ask, deadline)
+}
+
+/// Like [`retry`]. `first` is the answer to an attempt that has been made already.
+pub(crate) async fn retry_after(
+    mut first: Option<Answer>,
     cluster: &dyn Cluster,
     ask: &Ask,
     deadline: Instant,
 ) -> Result<(Bytes, bool), CallError> {
     let (mut backoff, mut in_doubt, mut earlier) = (Backoff::until(deadline), false, String::new());
     loop {
-        let answer = before(cluster, deadline, cluster.ask(ask)).await;
-        let why = match answer
-            .unwrap_or_else(|| Answer::InDoubt(format!("there was no answer in time{earlier}")))
-        {
+        let answer = match first.take() {
+            None => before(cluster, deadline, cluster.ask(ask)).await,
+            first => first,
+        };
+        let why = match answer.unwrap_or_else(|| Answer::InDoubt(format!("{NO_ANSWER}{earlier}"))) {
             Answer::Done(reply) => return Ok((reply, in_doubt)),
             Answer::Refused(why) if !in_doubt || !matches!(ask, Ask::Call(_)) => {
                 return Err(read_refusal(why));

@@ -10,7 +10,9 @@ use futures_core::future::BoxFuture;
 use synod_transport::time::Instant;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::cluster::{Ask, Cluster, before, retry};
+use crate::answer::{Answer, Ask};
+use crate::batch::{NewCall, Ticket};
+use crate::cluster::{Cluster, before, retry, retry_after};
 use crate::codec::{Format, MARK};
 use crate::error::CallError;
 use crate::reply::Reply;
@@ -49,6 +51,12 @@ pub(crate) struct Turn<'a> {
     reserved: Option<Reserved>,
     abandoned: &'a Abandoned,
     permits: [Option<SemaphorePermit<'a>>; 2],
+}
+
+/// The first attempt of a command.
+pub(crate) enum Attempt {
+    Alone(Bytes),
+    InBatch(Ticket),
 }
 
 impl ClientSession {
@@ -108,14 +116,38 @@ impl ClientSession {
         Ok(())
     }
 
-    /// Sends a [`Turn::request`]. Returns its outcome, or `None` if the session had expired before the command had any effect.
+    /// Lets a [`Turn::request`] join a batch, unless no other command is in flight.
+    pub(crate) fn begin(&self, request: Request<'_>, deadline: Instant) -> Attempt {
+        let has_company = MAX_IN_FLIGHT - self.in_flight.available_permits() > 1;
+        let call = NewCall { request, deadline };
+        let ticket = has_company.then(|| self.cluster.join_batch(&call)).flatten();
+        ticket.map_or_else(|| Attempt::Alone(call.request.encode()), Attempt::InBatch)
+    }
+
+    /// Boxed, so that the futures of a batch's callers stay small.
+    fn call_alone(
+        &self,
+        (request, first): (Bytes, Option<Answer>),
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(Bytes, bool), CallError>> {
+        Box::pin(async move { retry_after(first, &*self.cluster, &Ask::Call(request), deadline).await })
+    }
+
+    /// Completes a command. Returns its outcome, or `None` if the session had expired before the command had any effect.
     pub(crate) async fn call(
         &self,
         turn: &mut Turn<'_>,
-        request: Bytes,
+        attempt: Attempt,
         deadline: Instant,
     ) -> Result<Option<Bytes>, CallError> {
-        let (reply, in_doubt) = retry(&*self.cluster, &Ask::Call(request), deadline).await?;
+        let first = match attempt {
+            Attempt::Alone(request) => Err((request, None)),
+            Attempt::InBatch(ticket) => ticket.await,
+        };
+        let (reply, in_doubt) = match first {
+            Ok(reply) => (reply, false),
+            Err(unfinished) => self.call_alone(unfinished, deadline).await?,
+        };
         let reply = self.read_reply(reply)?;
         let reserved = turn.reserved.take().ok_or_else(no_session)?;
         match reply {
@@ -197,18 +229,18 @@ impl ClientSession {
 }
 
 impl Turn<'_> {
-    /// Encodes a command with the slot's next sequence number. A retry reuses the number, and a later command gets a higher one even if this
+    /// Gives a command the slot's next sequence number. A retry reuses the number, and a later command gets a higher one even if this
     /// one was abandoned.
-    pub(crate) fn request(
+    pub(crate) fn request<'a>(
         &mut self,
-        fence: Option<&[u8]>,
+        fence: Option<&'a [u8]>,
         format: Format,
-        command: &[u8],
-    ) -> Result<Bytes, CallError> {
+        command: &'a [u8],
+    ) -> Result<Request<'a>, CallError> {
         let reserved = &mut self.reserved.as_mut().ok_or_else(no_session)?.slot;
         reserved.number = FIRST_NUMBER.max(reserved.number + 1);
         let Slot { session: client, slot, number } = *reserved;
-        Ok(Request::Call(Call { client, slot, number, fence, format, command }).encode())
+        Ok(Request::Call(Call { client, slot, number, fence, format, command }))
     }
 }
 

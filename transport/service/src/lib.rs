@@ -1,6 +1,8 @@
 #![doc = include_str!("../README.md")]
 
+mod answer;
 mod app;
+mod batch;
 mod client;
 mod cluster;
 mod codec;
@@ -31,9 +33,10 @@ mod variants;
 mod verdict;
 mod watch;
 
+pub use answer::{Answer, Ask};
 pub use app::App;
 pub use client::Client;
-pub use cluster::{Answer, Ask, Cluster};
+pub use cluster::Cluster;
 pub use codec::{Format, MAX_DEPTH, MAX_STATE_DEPTH};
 pub use connection::MAX_IN_FLIGHT;
 pub use context::{ApplyError, Context, TimerId};
@@ -52,6 +55,7 @@ pub use watch::{Change, Watch};
 /// For the crate `synod` only. It may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::batch::{Answers, Batch, Batcher, NewCall, Ticket};
     pub use crate::cluster::Backoff;
     pub use crate::codec::{Legacy, stream_own};
     pub use crate::compat::{DISK_FULL, read_refusal};

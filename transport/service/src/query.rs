@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use synod_transport::store::StoreError;
 
-use crate::cluster::Ask;
+use crate::answer::Ask;
 use crate::codec::{Format, Limits, MARK};
 use crate::panics::catch;
 use crate::reply::{failure, outcome};

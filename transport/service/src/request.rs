@@ -111,7 +111,13 @@ impl<'a> Request<'a> {
     }
 
     pub(crate) fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(self.capacity());
+        let mut out = Vec::new();
+        self.append_to(&mut out);
+        out.into()
+    }
+
+    pub(crate) fn append_to(&self, out: &mut Vec<u8>) {
+        out.reserve(self.capacity());
         match self {
             Self::Open => out.put_u8(0),
             Self::Call(Call { client, slot: 0, number, fence: None, format, command }) => {
@@ -175,7 +181,6 @@ impl<'a> Request<'a> {
                 out.put_u64_le(nanos(*wall));
             }
         }
-        out.into()
     }
 
     /// Enough for the encoding of a command.

@@ -21,7 +21,7 @@ use synod_transport::time::Instant;
 
 /// Adds numbers up. Zero is a question.
 #[derive(Clone, Default, Serialize, Deserialize, PartialEq, Debug)]
-struct Sum(u64);
+pub(crate) struct Sum(pub(crate) u64);
 
 impl App for Sum {
     type Command = u64;

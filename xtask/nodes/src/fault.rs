@@ -14,7 +14,7 @@ synod_plant::faults! {
 
     /// Says that a proposal of a deposed leader had no effect.
     ProposalNotDone = "proposal-not-done" breaks "an error says whether a write may have happened"
-        edit("replica::requests::propose", "Response::InDoubt(error.to_string())", "Response::NotDone(error.to_string())");
+        edit("replica::requests::respond", "Response::InDoubt(error.to_string())", "Response::NotDone(error.to_string())");
 
     /// Says that the requests on a broken connection had no effect.
     BrokenNotDone = "broken-not-done" breaks "an error says whether a write may have happened"

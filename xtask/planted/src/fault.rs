@@ -71,6 +71,30 @@ synod_plant::faults! {
     IgnorePermit = "ignore-permit" breaks "no command follows one under a later grant"
         edit("guard::split", "(Some(condition), request)", "(None, request)");
 
+    /// Takes the commands of a batch that has failed for unsent.
+    LostBatchIsUnsent = "lost-batch-is-unsent" breaks "a partly committed batch stays in doubt"
+        edit("batch::end_where", "doubt.map(|why| Answer::InDoubt(why.to_owned()))", "None");
+
+    /// Expects the answers of a batch in the order of its commands.
+    AnswersInOrder = "answers-in-order" breaks "a refusal reaches only its caller"
+        edit("batch::deliver", "answers.into_iter()", "Vec::from_iter(answers.into_iter().map(|it| it.1).enumerate()).into_iter()");
+
+    /// Counts cancelled commands when it assigns the answers.
+    ShiftedAnswers = "shifted-answers" breaks "a cancelled command disturbs no other"
+        edit("batch::deliver", "self.sent.get(at).copied()", "Some(at)");
+
+    /// Ends a whole batch at its earliest deadline.
+    SharedDeadline = "shared-deadline" breaks "each command keeps its timeout"
+        edit("batch::expire", "place.deadline <= now", "true");
+
+    /// Checks a map in pieces although the application validates it whole.
+    TrustWrappers = "trust-wrappers" breaks "a snapshot reads back"
+        edit("codec::cbor::pieces::new", "holes.iter().map(|at| bytes.len() - at).eq(maps)", "true");
+
+    /// Doesn't look at the order of the keys in a piece.
+    TrustKeys = "trust-keys" breaks "a snapshot reads back"
+        edit("codec::cbor::pieces::send_and_check", "skeleton.may_merge_keys", "false");
+
     /// Considers all states equal.
     AllEqual = "all-equal" breaks "copies that differ are noticed"
         edit("digest::matches", "self.state.checksum == other.state.checksum", "true");

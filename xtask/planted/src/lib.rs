@@ -8,6 +8,9 @@
 extern crate self as synod_service;
 
 #[cfg(test)]
+#[path = "../../../transport/service/tests/batches.rs"]
+mod batches;
+#[cfg(test)]
 #[path = "../../../transport/service/tests/execute.rs"]
 mod execute;
 mod fault;
@@ -27,7 +30,7 @@ pub use planted::*;
 
 #[cfg(test)]
 mod tests {
-    use super::{Fault, execute, formats, service};
+    use super::{Fault, batches, execute, formats, service};
 
     /// The test that must fail.
     fn test_for(fault: Fault) -> fn() {
@@ -56,6 +59,14 @@ mod tests {
             Fault::IgnorePermit => {
                 service::a_command_whose_condition_is_false_has_no_effect_and_can_be_proposed_again
             }
+            Fault::LostBatchIsUnsent => batches::a_partly_committed_batch_takes_effect_once_or_stays_in_doubt,
+            Fault::AnswersInOrder => batches::a_refusal_reaches_only_its_caller_and_waits_for_nobody,
+            Fault::ShiftedAnswers => batches::a_cancelled_command_stays_behind_and_disturbs_no_other,
+            Fault::SharedDeadline => {
+                batches::each_command_keeps_its_timeout_and_the_batch_ends_with_its_last_caller
+            }
+            Fault::TrustWrappers => formats::pieces::code_that_sees_a_whole_map_gets_the_whole_map,
+            Fault::TrustKeys => formats::pieces::keys_of_different_pieces_must_not_become_equal,
             Fault::AllEqual => service::copies_that_differ_are_noticed,
         }
     }

@@ -2,6 +2,8 @@
 //!
 //! Requests have no timeout here. Instead, a node sends heartbeats while it works, and the connection fails when they stop.
 
+mod batches;
+
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
@@ -10,16 +12,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use synod_tcp::Network;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
+use super::calls::{Answered, Calls, Responses};
 use super::compat;
 use super::dial::{Target, dial, handshake};
 use super::wire::{DEFAULT_GROUP, Frame, HEARTBEAT, Wire};
 use crate::base::message::{Greeting, Request, Response};
+use batches::Batches;
 
 /// After this many heartbeat intervals without a byte, the node counts as failed. Ticks are counted instead of measuring time, so that a pause of
 /// this process isn't blamed on the node.
@@ -33,6 +38,9 @@ const MAX_QUEUED_BYTES: usize = 256 << 10;
 /// The lower bound for the responses that `receive_some` delivers at once. With fewer, the node's smaller batches would cost more than the overlap of
 /// client and node gains.
 const MIN_RESPONSES_PER_STEP: usize = 32;
+/// How often the task yields between two such parts, so that the next batch is sent first. That takes a turn each for the batch's task and for its
+/// callers, and two for the new batch's task.
+const TURNS_PER_BATCH: u8 = 4;
 /// The most connections to a node that speaks version 1.
 const MAX_OLD_CONNECTIONS: usize = 256;
 
@@ -44,6 +52,34 @@ pub(crate) struct Unsent {
 }
 
 type Caller = oneshot::Sender<Result<Response, Unsent>>;
+
+enum Work {
+    One(Request, Caller),
+    /// The id of a group, and calls to it.
+    Batch(u64, Vec<Bytes>, mpsc::UnboundedSender<Answered>),
+}
+
+impl Work {
+    fn fail(self, unsent: &Unsent) {
+        match self {
+            Self::One(_, caller) => answer(caller, Err(unsent.clone())),
+            Self::Batch(_, requests, caller) => {
+                let not_done = |at| (at, Response::NotDone(unsent.why.clone()));
+                // The send fails if the batch was cancelled, which is harmless.
+                let _ = caller.send((0..requests.len()).map(not_done).collect());
+            }
+        }
+    }
+}
+
+/// What the task tells its handles.
+#[derive(Default)]
+struct Flags {
+    /// See [`Connection::is_quiet`].
+    is_quiet: AtomicBool,
+    /// Whether the node has greeted, and takes many requests at a time.
+    takes_batches: AtomicBool,
+}
 
 /// What a connection does while it has no requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,8 +93,8 @@ pub(crate) enum WhenIdle {
 /// A handle to the connection's task. The task ends when the connection fails or is idle, or when all handles are dropped.
 #[derive(Clone)]
 pub(crate) struct Connection {
-    requests: mpsc::Sender<(Request, Caller)>,
-    is_quiet: Arc<AtomicBool>,
+    requests: mpsc::Sender<Work>,
+    flags: Arc<Flags>,
 }
 
 impl Connection {
@@ -71,20 +107,20 @@ impl Connection {
         check: impl Fn(&Target, &Greeting) -> io::Result<()> + Send + Sync + 'static,
         ended: impl FnOnce(&Target, bool) + Send + 'static,
     ) -> Self {
-        let (sender, mut requests) = mpsc::channel::<(Request, Caller)>(QUEUE);
-        let connection = Self { requests: sender, is_quiet: Arc::default() };
-        let is_quiet = Arc::clone(&connection.is_quiet);
+        let (sender, mut requests) = mpsc::channel::<Work>(QUEUE);
+        let connection = Self { requests: sender, flags: Arc::default() };
+        let flags = Arc::clone(&connection.flags);
         tokio::spawn(async move {
             let mut fell_silent = false;
             let error = match dial(&*network, &target, |greeting| check(&target, greeting)).await {
                 Ok((wire, greeting, address)) if greeting.version == compat::VERSION => {
-                    is_quiet.store(true, Ordering::Relaxed);
+                    flags.is_quiet.store(true, Ordering::Relaxed);
                     run_old(&*network, (address, greeting.cluster), wire, &mut requests).await
                 }
                 Ok((wire, greeting, _)) => {
-                    let error = Multiplexer::new(wire, &greeting, when_idle, is_quiet)
-                        .run(&target, &mut requests)
-                        .await;
+                    flags.takes_batches.store(true, Ordering::Relaxed);
+                    let error =
+                        Multiplexer::new(wire, &greeting, when_idle, flags).run(&target, &mut requests).await;
                     fell_silent = error.kind() == io::ErrorKind::TimedOut;
                     error
                 }
@@ -99,8 +135,8 @@ impl Connection {
             }
             let unsent = Unsent { kind: error.kind(), why: format!("{target}: {error}") };
             requests.close();
-            while let Some((_, caller)) = requests.recv().await {
-                answer(caller, Err(unsent.clone()));
+            while let Some(work) = requests.recv().await {
+                work.fail(&unsent);
             }
         });
         connection
@@ -113,14 +149,28 @@ impl Connection {
     /// Whether the node has sent nothing in the last two heartbeat intervals. False while connecting, and always true on version 1. A timeout takes
     /// longer than two intervals, so a connection that isn't quiet has survived whatever has just made another one time out.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.is_quiet.load(Ordering::Relaxed)
+        self.flags.is_quiet.load(Ordering::Relaxed)
+    }
+
+    /// `None` if the calls would have to wait, because each must be able to leave the queue by itself.
+    pub(crate) fn call_all(&self, calls: Calls<'_>) -> Option<Responses<'static>> {
+        if calls.requests.is_empty() || !self.flags.takes_batches.load(Ordering::Relaxed) {
+            return None;
+        }
+        let ((caller, mut responses), open) = (mpsc::unbounded_channel(), self.clone());
+        let group = calls.group.unwrap_or(DEFAULT_GROUP);
+        self.requests.try_send(Work::Batch(group, calls.requests.to_vec(), caller)).ok()?;
+        Some(Box::pin(futures_util::stream::poll_fn(move |cx| {
+            let _open = &open;
+            responses.poll_recv(cx)
+        })))
     }
 
     pub(crate) async fn request(&self, request: Request) -> Result<Response, Unsent> {
         let (caller, response) = oneshot::channel();
         let closed =
             |_| Unsent { kind: io::ErrorKind::NotConnected, why: "the connection was closed".to_owned() };
-        self.requests.send((request, caller)).await.map_err(closed)?;
+        self.requests.send(Work::One(request, caller)).await.map_err(closed)?;
         response
             .await
             .unwrap_or_else(|_| Ok(Response::InDoubt("the connection's runtime has ended".to_owned())))
@@ -140,6 +190,8 @@ struct Multiplexer {
     wire: Wire,
     max_frame_bytes: usize,
     waiting: BTreeMap<u64, Caller>,
+    batches: Batches,
+    turns_to_yield: u8,
     next_id: u64,
     ticks: Interval,
     /// What had been received at the last tick, and for how many ticks that hasn't changed.
@@ -152,12 +204,11 @@ struct Multiplexer {
     idle_ticks: u32,
     /// Whether something had been received in the interval before the last tick.
     was_heard: bool,
-    /// See [`Connection::is_quiet`].
-    is_quiet: Arc<AtomicBool>,
+    flags: Arc<Flags>,
 }
 
 impl Multiplexer {
-    fn new(wire: Wire, greeting: &Greeting, when_idle: WhenIdle, is_quiet: Arc<AtomicBool>) -> Self {
+    fn new(wire: Wire, greeting: &Greeting, when_idle: WhenIdle, flags: Arc<Flags>) -> Self {
         let mut ticks = interval(HEARTBEAT);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (max_frame_bytes, received, waiting) =
@@ -174,19 +225,21 @@ impl Multiplexer {
             when_idle,
             idle_ticks: 0,
             was_heard: true,
-            is_quiet,
+            flags,
+            batches: Batches::default(),
+            turns_to_yield: 0,
         }
     }
 
     /// Returns why the connection has ended.
-    async fn run(mut self, target: &Target, requests: &mut mpsc::Receiver<(Request, Caller)>) -> io::Error {
+    async fn run(mut self, target: &Target, requests: &mut mpsc::Receiver<Work>) -> io::Error {
         let mut batch = Vec::new();
         let error =
             poll_fn(|cx| self.step(cx, requests, &mut batch).err().map_or(Poll::Pending, Poll::Ready)).await;
         requests.close();
-        for caller in self.waiting.into_values() {
-            answer(caller, Ok(Response::InDoubt(format!("{target}: {error}"))));
-        }
+        let lost = Response::InDoubt(format!("{target}: {error}"));
+        self.waiting.into_values().for_each(|caller| answer(caller, Ok(lost.clone())));
+        self.batches.fail(&lost);
         error
     }
 
@@ -194,10 +247,14 @@ impl Multiplexer {
     fn step(
         &mut self,
         cx: &mut Context<'_>,
-        requests: &mut mpsc::Receiver<(Request, Caller)>,
-        batch: &mut Vec<(Request, Caller)>,
+        requests: &mut mpsc::Receiver<Work>,
+        batch: &mut Vec<Work>,
     ) -> io::Result<()> {
-        if self.receive_some(cx)? {
+        if self.turns_to_yield > 0 {
+            self.turns_to_yield -= 1;
+            cx.waker().wake_by_ref();
+        } else if self.receive_some(cx)? {
+            self.turns_to_yield = if self.batches.deliver() { TURNS_PER_BATCH } else { 0 };
             cx.waker().wake_by_ref();
         }
         while self.ticks.poll_tick(cx).is_ready() {
@@ -211,11 +268,15 @@ impl Multiplexer {
                 match requests.poll_recv_many(cx, batch, 64) {
                     Poll::Ready(0) => return Err(closed()),
                     Poll::Ready(_) => {
-                        batch.drain(..).try_for_each(|(request, caller)| self.send(request, caller))?;
+                        batch.drain(..).try_for_each(|work| match work {
+                            Work::One(request, caller) => self.send(request, caller),
+                            Work::Batch(group, requests, caller) => self.send_batch(group, requests, caller),
+                        })?;
                     }
                     Poll::Pending => break false,
                 }
             };
+            self.batches.deliver();
             let sent = self.wire.poll_send(cx);
             if matches!(sent, Poll::Ready(Err(_))) {
                 // Deliver the remaining responses before failing. A stopping node answers its open requests, and then closes the connection.
@@ -231,9 +292,9 @@ impl Multiplexer {
     /// them, and the other way round. So this answers only half of them, and then lets those callers run and sends their next requests.
     /// Returns whether more responses may be ready.
     fn receive_some(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
-        for _ in 0..(self.waiting.len() / 2).max(MIN_RESPONSES_PER_STEP) {
+        for _ in 0..(self.open() / 2).max(MIN_RESPONSES_PER_STEP) {
             let Poll::Ready(frame) = self.wire.poll_receive(cx)? else { return Ok(false) };
-            self.receive(Frame::decode(&frame)?);
+            self.receive(Frame::decode_shared(frame)?);
         }
         Ok(true)
     }
@@ -242,49 +303,83 @@ impl Multiplexer {
         if caller.is_closed() {
             return Ok(());
         }
-        self.next_id += 1;
         let (group, request) = match request {
             Request::InGroup(group, request) => (group, *request),
             request => (DEFAULT_GROUP, request),
         };
+        match self.queue(group, request)? {
+            Some(refusal) => answer(caller, Ok(refusal)),
+            None => drop(self.waiting.insert(self.next_id, caller)),
+        }
+        Ok(())
+    }
+
+    fn send_batch(
+        &mut self,
+        group: u64,
+        requests: Vec<Bytes>,
+        caller: mpsc::UnboundedSender<Answered>,
+    ) -> io::Result<()> {
+        if caller.is_closed() {
+            return Ok(());
+        }
+        self.batches.add(self.next_id + 1, requests.len(), caller);
+        for request in requests {
+            if let Some(refusal) = self.queue(group, Request::Call(request))? {
+                self.batches.answer(self.next_id, refusal);
+            }
+        }
+        Ok(())
+    }
+
+    /// Queues a request under a new `next_id`, or returns its refusal.
+    fn queue(&mut self, group: u64, request: Request) -> io::Result<Option<Response>> {
+        self.next_id += 1;
         let frame = Frame::Request { id: self.next_id, group, request };
         // Refuse an oversized request here. The node would close the connection, and all other requests on it would fail.
         if let Err(len) = self.wire.queue_within(&frame, self.max_frame_bytes)? {
             let why = format!("a request of {len} bytes is over the limit of {}", self.max_frame_bytes);
-            answer(caller, Ok(Response::Refused(why)));
-            return Ok(());
+            return Ok(Some(Response::Refused(why)));
         }
         if !std::mem::replace(&mut self.expects_input, true) {
             self.quiet_ticks = 0;
         }
-        self.waiting.insert(self.next_id, caller);
         self.idle_ticks = 0;
-        Ok(())
+        Ok(None)
+    }
+
+    /// How many requests have no response.
+    fn open(&self) -> usize {
+        self.waiting.len() + self.batches.open()
     }
 
     fn receive(&mut self, frame: Frame) {
-        let (id, response) = match frame {
-            Frame::Response { id, response } => (id, Some(response)),
-            Frame::Unreadable { id } => (id, None),
-            _ => (0, None),
+        let answered = match frame {
+            Frame::Response { id, response } => Some((id, response)),
+            Frame::Unreadable { id } => {
+                Some((id, Response::InDoubt("this version can't read the response".to_owned())))
+            }
+            _ => None,
         };
-        if let Some(caller) = self.waiting.remove(&id) {
-            let unreadable = || Response::InDoubt("this version can't read the response".to_owned());
-            answer(caller, Ok(response.unwrap_or_else(unreadable)));
+        if let Some((id, response)) = answered {
+            match self.waiting.remove(&id) {
+                Some(caller) => answer(caller, Ok(response)),
+                None => self.batches.answer(id, response),
+            }
         }
-        self.expects_input = !self.waiting.is_empty();
+        self.expects_input = self.open() > 0;
     }
 
     fn tick(&mut self) -> io::Result<()> {
         let received = self.wire.received();
         let is_heard = received != self.received;
         self.quiet_ticks = if is_heard { 0 } else { self.quiet_ticks + 1 };
-        self.is_quiet.store(!is_heard && !self.was_heard, Ordering::Relaxed);
+        self.flags.is_quiet.store(!is_heard && !self.was_heard, Ordering::Relaxed);
         (self.received, self.was_heard) = (received, is_heard);
         if self.expects_input && self.quiet_ticks > MAX_SILENT_TICKS {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the node has stopped responding"));
         }
-        self.idle_ticks = if self.waiting.is_empty() { self.idle_ticks + 1 } else { 0 };
+        self.idle_ticks = if self.open() == 0 { self.idle_ticks + 1 } else { 0 };
         if self.idle_ticks > MAX_IDLE_TICKS {
             return Err(closed());
         }
@@ -293,8 +388,9 @@ impl Multiplexer {
             self.wire.queue_frame(&Frame::Cancel { id: 0 })?;
             (self.expects_input, self.quiet_ticks) = (true, 0);
         }
-        let cancelled: Vec<u64> =
+        let mut cancelled: Vec<u64> =
             self.waiting.iter().filter(|(_, it)| it.is_closed()).map(|(id, _)| *id).collect();
+        self.batches.forget_cancelled(&mut cancelled);
         for id in cancelled {
             self.waiting.remove(&id);
             self.wire.queue_frame(&Frame::Cancel { id })?;
@@ -309,7 +405,7 @@ async fn run_old(
     network: &dyn Network,
     node: (SocketAddr, [u8; 16]),
     first: Wire,
-    requests: &mut mpsc::Receiver<(Request, Caller)>,
+    requests: &mut mpsc::Receiver<Work>,
 ) -> io::Error {
     let (mut idle, mut running) = (vec![first], FuturesUnordered::new());
     loop {
@@ -320,7 +416,7 @@ async fn run_old(
                 None => break,
             },
             next = requests.recv(), if running.len() < MAX_OLD_CONNECTIONS => {
-                let Some((request, caller)) = next else { break };
+                let Some(Work::One(request, caller)) = next else { break };
                 running.push(compat::exchange(node, idle.pop(), handshake(network, node.0), request).map(|(response, wire)| {
                     answer(caller, Ok(response));
                     wire
@@ -336,8 +432,6 @@ async fn run_old(
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
 
     type Responses = Vec<oneshot::Receiver<Result<Response, Unsent>>>;

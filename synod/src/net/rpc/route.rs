@@ -1,5 +1,9 @@
 //! Takes a request for any group to a node that can answer it.
 
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+
+use super::calls::Responses;
 use super::dial::Target;
 use crate::base::message::{Request, Response};
 
@@ -57,11 +61,27 @@ pub(super) async fn hop(path: &impl Path, request: &Request) -> (Response, bool)
     let (response, is_quick) = path.send_to(node.as_ref(), request.clone()).await;
     read.node = None;
     match (&response, &node) {
-        (Response::NotDone(_) | Response::InDoubt(_), Some(node)) => path.learn(request, Lesson::Fails(node)),
+        (response, Some(node)) if is_failure(response) => path.learn(request, Lesson::Fails(node)),
         (Response::Done(_), Some(node)) => path.learn(request, Lesson::Answers(node)),
         _ => {}
     }
     (response, is_quick)
+}
+
+/// Stands for any call, where only the kind of a request matters.
+pub(crate) static ANY_CALL: Request = Request::Call(Bytes::new());
+
+/// Forgets the chosen node if a call of this batch fails there.
+pub(crate) fn learn_from<'a>(path: &'a impl Path, node: Target, responses: Responses<'a>) -> Responses<'a> {
+    Box::pin(responses.inspect(move |some| {
+        if some.iter().any(|(_, it)| is_failure(it)) {
+            path.learn(&ANY_CALL, Lesson::Fails(&node));
+        }
+    }))
+}
+
+fn is_failure(response: &Response) -> bool {
+    matches!(response, Response::NotDone(_) | Response::InDoubt(_))
 }
 
 /// A read in progress. If its caller gives up, the next one goes to another node, because this node may be alive but far behind.

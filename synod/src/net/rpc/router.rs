@@ -14,11 +14,11 @@ use synod_transport::ids::ClusterId;
 use tokio::runtime;
 use tokio::time::timeout;
 
-use super::Rpc;
 use super::connection::{Connection, Unsent, WhenIdle};
 use super::dial::{Target, is_permanent};
 use super::known::Known;
-use super::route::{Lesson, Path, follow, hop};
+use super::route::{Lesson, Path, follow, hop, learn_from};
+use super::{Calls, Responses, Rpc};
 use crate::base::message::{Greeting, Request, Response};
 use crate::base::retry::Retry;
 
@@ -235,6 +235,15 @@ impl Router {
 
 #[async_trait]
 impl Rpc for Router {
+    fn call_all(&self, calls: Calls<'_>) -> Option<Responses<'_>> {
+        if let Some(node) = calls.via {
+            return self.connection(node).call_all(calls);
+        }
+        let node = lock(&self.known).preferred.clone().filter(|_| self.has_met.load(Ordering::Relaxed))?;
+        let responses = self.connection(&node).call_all(calls)?;
+        Some(learn_from(self, node, responses))
+    }
+
     fn request_via<'a>(&'a self, node: Option<&'a Target>, request: Request) -> BoxFuture<'a, Response> {
         Box::pin(async move {
             match node {

@@ -1,5 +1,6 @@
 //! Admits clients up to a limit, and greets them. Each connection is one task.
 
+mod batch;
 mod budget;
 mod compat;
 mod session;

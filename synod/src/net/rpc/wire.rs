@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf as _, BufMut as _, BytesMut};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use synod_tcp::Stream;
 use tokio::io::AsyncWrite as _;
@@ -38,6 +38,9 @@ const RESPONSE: u8 = 2;
 /// A response in CBOR, so that later versions can add fields.
 const REPORT: u8 = 3;
 const ALIVE: u8 = 4;
+
+/// The position of `Request::Call` and of `Response::Done` in their enums.
+const FIRST_VARIANT: u8 = 0;
 
 const READ_BYTES: usize = 16 << 10;
 
@@ -80,6 +83,14 @@ impl Frame {
             out.put_u64_le(id);
         };
         match self {
+            Self::Request { id, group, request: Request::Call(request) } => {
+                head(REQUEST, *id);
+                append_bytes(out, group, request)?;
+            }
+            Self::Response { id, response: Response::Done(reply) } => {
+                head(RESPONSE, *id);
+                append_bytes(out, &(), reply)?;
+            }
             Self::Request { id, group, request } => {
                 head(REQUEST, *id);
                 postcard::to_io(&(group, request), out.writer()).map_err(io::Error::other)?;
@@ -99,6 +110,28 @@ impl Frame {
             }
         }
         Ok(())
+    }
+
+    /// Like [`decode`](Self::decode), but a call or a short reply shares the frame's buffer. Copy it if it may live for long.
+    pub(super) fn decode_shared(mut frame: BytesMut) -> io::Result<Self> {
+        let shortcut = || {
+            let (kind, rest) = frame.split_first()?;
+            let (id, body) = rest.split_first_chunk()?;
+            let (group, body) = match *kind {
+                REQUEST => postcard::take_from_bytes(body).map(|(group, rest)| (Some(group), rest)).ok()?,
+                RESPONSE if body.len() < READ_BYTES => (None, body),
+                _ => return None,
+            };
+            let (len, bytes): (usize, _) =
+                postcard::take_from_bytes(body.strip_prefix(&[FIRST_VARIANT])?).ok()?;
+            (len == bytes.len()).then_some((u64::from_le_bytes(*id), group, len))
+        };
+        let Some((id, group, len)) = shortcut() else { return Self::decode(&frame) };
+        frame.advance(frame.len() - len);
+        Ok(match group {
+            Some(group) => Self::Request { id, group, request: Request::Call(frame.freeze()) },
+            None => Self::Response { id, response: Response::Done(frame.freeze()) },
+        })
     }
 
     pub(crate) fn decode(frame: &[u8]) -> io::Result<Self> {
@@ -121,6 +154,16 @@ impl Frame {
         };
         Ok(decoded.unwrap_or(Self::Unreadable { id }))
     }
+}
+
+/// Writes what postcard would for a prefix and a first variant with these bytes, without a call for each byte of the head.
+fn append_bytes(out: &mut BytesMut, prefix: &impl serde::Serialize, bytes: &Bytes) -> io::Result<()> {
+    let mut head = [0; 24];
+    let head =
+        postcard::to_slice(&(prefix, FIRST_VARIANT, bytes.len()), &mut head).map_err(io::Error::other)?;
+    out.extend_from_slice(head);
+    out.extend_from_slice(bytes);
+    Ok(())
 }
 
 /// Sends and receives length-delimited frames at the same time. All frames that are queued leave with one write.
@@ -256,6 +299,17 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn the_shortcuts_for_calls_and_replies_agree_with_postcard(id: u64, group: u64, len in 0usize..300, at in 0usize..24, byte: u8) {
+            let body = Bytes::from(vec![7; len]);
+            for frame in [Frame::Request { id, group, request: Request::Call(body.clone()) }, Frame::Response { id, response: Response::Done(body) }] {
+                let mut bytes = frame.encode().unwrap();
+                prop_assert_eq!(Frame::decode(&bytes).unwrap(), frame);
+                bytes.get_mut(at).into_iter().for_each(|it| *it = byte);
+                prop_assert_eq!(Frame::decode_shared(bytes[..].into()).ok(), Frame::decode(&bytes).ok());
+            }
+        }
+
         #[test]
         fn any_bytes_decode_without_a_panic_and_encode_to_the_same_frame(kind in 0u8..6, id: u64, group in 0u8..2, variant in 0u8..24, rest: Vec<u8>) {
             let group = if kind == REQUEST { vec![group] } else { vec![] };

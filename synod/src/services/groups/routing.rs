@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 
-use crate::net::rpc::route::{Lesson, Path, follow};
-use crate::net::rpc::{Request, Response, Rpc, Stopping, Target};
+use crate::net::rpc::route::{ANY_CALL, Lesson, Path, follow, learn_from};
+use crate::net::rpc::{Calls, Request, Response, Responses, Rpc, Stopping, Target};
 
 /// One group, as its clients see it.
 pub(super) struct Route {
@@ -50,6 +50,16 @@ impl Path for Route {
 impl Rpc for Route {
     async fn request(&self, request: Request) -> Response {
         follow(self, request).await
+    }
+
+    fn call_all(&self, calls: Calls<'_>) -> Option<Responses<'_>> {
+        let node = self.choose(&ANY_CALL);
+        let responses =
+            self.cluster.call_all(Calls { group: Some(self.group), via: node.as_ref(), ..calls })?;
+        Some(match node {
+            Some(node) => learn_from(self, node, responses),
+            None => responses,
+        })
     }
 
     fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, Stopping> {

@@ -134,3 +134,29 @@ proptest::proptest! {
         assert_eq!((table.free.len(), table.withdrawn), (table.slots.len(), 0), "no slot has leaked");
     }
 }
+
+#[test]
+fn each_proposal_of_a_batch_has_its_own_outcome() {
+    let ((sender, mut receiver), cx) = (queue(), Context::from_waker(Waker::noop()));
+    let mut calls = sender.propose_all(&[(1, "a"), (3, "long"), (5, "b"), (7, "c")], 3);
+    let mut expect = |outcomes| assert_eq!(calls.poll_next(&cx), Poll::Ready(outcomes));
+    expect(Some(vec![(3, Err(ProposeError::TooLarge { len: 4, limit: 3 }))]));
+    let mut answers = echoes(&mut receiver, 2);
+    answers.pop();
+    receiver.answer(&mut answers);
+    expect(Some(vec![(1, Ok("a".into()))]));
+    drop(receiver);
+    expect(Some(vec![(5, Err(ProposeError::Unknown)), (7, Err(ProposeError::Stopped))]));
+    expect(None);
+}
+
+#[test]
+fn dropping_a_batch_withdraws_its_queued_proposals() {
+    let (sender, mut receiver) = queue();
+    let calls = sender.propose_all(&[(0, "a"), (1, "b"), (2, "c")], 3);
+    let mut answers = echoes(&mut receiver, 1);
+    drop(calls);
+    receiver.answer(&mut answers);
+    assert!(echoes(&mut receiver, 3).is_empty());
+    assert_eq!(lock(&sender.0).free.len(), 3);
+}

@@ -7,17 +7,20 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{AbortHandle, Abortable, BoxFuture, Either, abortable};
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use futures_util::stream::{FuturesUnordered, SelectAll, StreamExt as _};
 use tokio::task::unconstrained;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tokio_util::codec::LengthDelimitedCodecError;
 
+use super::batch::{Gathered, RunningBatch};
 use super::budget::{Activity, Budget, Share};
 use crate::base::message::{Request, Response};
+use crate::net::rpc::route::ANY_CALL;
 use crate::net::rpc::wire::{DEFAULT_GROUP, Frame, HEARTBEAT, MAX_RESPONSE_BYTES, Wire};
-use crate::net::rpc::{Authorize, Rpc};
+use crate::net::rpc::{Authorize, Calls, Denial, Rpc};
 use crate::net::security::Caller;
 
 /// After this many heartbeat intervals, a connection is closed if it is unused, or if its client takes no responses.
@@ -88,10 +91,17 @@ pub(super) struct Session<'a> {
     authorize: Authorize,
     from: SocketAddr,
     caller: Caller,
+    /// The owner of the caller's sessions, or why it may make no calls.
+    owner: Result<Option<String>, Denial>,
     running: FuturesUnordered<Running<'a>>,
+    /// The calls that this step has received, by group.
+    gathered: BTreeMap<u64, Gathered<Ticket>>,
+    batches: SelectAll<RunningBatch<'a, Ticket>>,
+    /// How many requests are in `running`, `gathered` and `batches`.
+    open: usize,
     /// Requests are always polled to their end, because they hold places in the node's queues. Their responses wait here.
     finished: VecDeque<Finished>,
-    /// The bytes that are counted for the requests in `running` and `finished`.
+    /// The bytes that are counted for the open requests and those in `finished`.
     held_bytes: usize,
     reply_bytes: usize,
     /// The bytes of this tick's requests [in groups](InGroup), and how many of any tick are running.
@@ -124,7 +134,12 @@ impl<'a> Session<'a> {
     ) -> Self {
         let mut ticks = interval(HEARTBEAT);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let owner = authorize(&caller, ANY_CALL.clone()).map(|call| match call {
+            Request::CallAs { owner, .. } => Some(owner),
+            _ => None,
+        });
         Self {
+            owner,
             received: wire.received(),
             wire,
             authorize,
@@ -132,6 +147,9 @@ impl<'a> Session<'a> {
             from,
             caller,
             running: FuturesUnordered::new(),
+            gathered: BTreeMap::new(),
+            batches: SelectAll::new(),
+            open: 0,
             finished: VecDeque::new(),
             held_bytes: 0,
             reply_bytes: FIRST_REPLY_BYTES,
@@ -155,7 +173,11 @@ impl<'a> Session<'a> {
         while self.has_room() {
             let polled = self.wire.poll_receive(cx).map_err(|error| self.unreadable(error));
             let Poll::Ready(frame) = polled? else { break };
-            self.receive(Frame::decode(&frame)?, frame.len())?;
+            let bytes = frame.len();
+            self.receive(Frame::decode_shared(frame)?, bytes)?;
+        }
+        while let Some((group, calls)) = self.gathered.pop_first() {
+            self.start_calls(group, calls);
         }
         let was_full = !self.has_room();
         // Poll outside tokio's cooperative budget. Once that is used up, each further request would be polled in vain, in every step.
@@ -168,15 +190,20 @@ impl<'a> Session<'a> {
                 break;
             }
         }
+        while let Poll::Ready(Some(finished)) = self.batches.poll_next_unpin(cx) {
+            for (ticket, response) in finished {
+                self.hold((ticket, Some(response)));
+            }
+        }
         while self.ticks.poll_tick(cx).is_ready() {
             self.tick()?;
         }
         let is_sent = self.send(cx)?;
-        self.set_busy(!self.running.is_empty());
+        self.set_busy(self.open > 0);
         if self.has_room() && was_full {
             cx.waker().wake_by_ref();
         }
-        Ok(is_sent && self.running.is_empty())
+        Ok(is_sent && self.open == 0)
     }
 
     /// Returns whether all responses have left.
@@ -196,7 +223,7 @@ impl<'a> Session<'a> {
     fn has_room(&mut self) -> bool {
         !self.is_excessive()
             && self.finished.is_empty()
-            && self.running.len() - self.group_requests < MAX_REQUESTS
+            && self.open - self.group_requests < MAX_REQUESTS
             && self.held_bytes + self.group_bytes + self.wire.queued() < MAX_BYTES
     }
 
@@ -227,6 +254,13 @@ impl<'a> Session<'a> {
 
     fn receive(&mut self, frame: Frame, bytes: usize) -> io::Result<()> {
         let (id, response) = match frame {
+            Frame::Request { id, group, request: Request::Call(request) } if self.owner.is_ok() => {
+                let ticket = self.count(id, group, Kind::Call, bytes);
+                let calls = self.gathered.entry(group).or_default();
+                calls.tickets.push(ticket);
+                calls.requests.push(request);
+                return Ok(());
+            }
             Frame::Request { id, group, request } => match self.start(id, group, request, bytes) {
                 Ok(()) => return Ok(()),
                 Err(refusal) => (id, refusal),
@@ -255,6 +289,30 @@ impl<'a> Session<'a> {
             Request::Query(_) | Request::Stale(_) => Kind::Query(self.reply_bytes),
             _ => Kind::Other,
         };
+        let ticket = self.count(id, group, kind, bytes);
+        self.run(ticket, group, request);
+        Ok(())
+    }
+
+    fn start_calls(&mut self, group: u64, Gathered { tickets, requests }: Gathered<Ticket>) {
+        let owner = self.owner.as_ref().ok().cloned().flatten();
+        let other = Some(group).filter(|it| *it != DEFAULT_GROUP);
+        let calls = Calls { requests: &requests, group: other, owner: owner.as_deref(), via: None };
+        if let Some(responses) = (requests.len() > 1).then(|| self.handler.call_all(calls)).flatten() {
+            return self.batches.push(RunningBatch { tickets, responses });
+        }
+        for (ticket, shared) in tickets.into_iter().zip(requests) {
+            let request = Bytes::copy_from_slice(&shared);
+            let call = match owner.clone() {
+                Some(owner) => Request::CallAs { owner, request },
+                None => Request::Call(request),
+            };
+            self.run(ticket, group, call);
+        }
+    }
+
+    /// Counts a request against the limits.
+    fn count(&mut self, id: u64, group: u64, kind: Kind, bytes: usize) -> Ticket {
         let (mut bytes, mut in_group) = (bytes + REQUEST_BYTES, None);
         let reserved = if let Kind::Query(reserved) = kind { reserved } else { 0 };
         if group != DEFAULT_GROUP && matches!(kind, Kind::Call | Kind::Query(_)) {
@@ -264,20 +322,24 @@ impl<'a> Session<'a> {
         } else {
             self.held_bytes += reserved;
         }
+        self.held_bytes += bytes;
+        self.open += 1;
+        self.set_busy(true);
+        Ticket { id, bytes, in_group, kind }
+    }
+
+    fn run(&mut self, ticket: Ticket, group: u64, request: Request) {
         let request =
             if group == DEFAULT_GROUP { request } else { Request::InGroup(group, Box::new(request)) };
         let response = self.handler.request(request);
-        self.held_bytes += bytes;
-        self.set_busy(true);
-        let response = if kind == Kind::Call {
+        let response = if ticket.kind == Kind::Call {
             Either::Left(response)
         } else {
             let (response, handle) = abortable(response);
-            self.cancellable.insert(id, handle);
+            self.cancellable.insert(ticket.id, handle);
             Either::Right(response)
         };
-        self.running.push(Running { ticket: Ticket { id, bytes, in_group, kind }, response });
-        Ok(())
+        self.running.push(Running { ticket, response });
     }
 
     fn admit_watch(&mut self) -> Result<Kind, Response> {
@@ -292,6 +354,7 @@ impl<'a> Session<'a> {
 
     /// Holds a response until the socket has room. If the node is over its byte limit, `InDoubt` replaces a long reply. Returns the reply's length.
     fn hold(&mut self, (mut ticket, mut response): Finished) -> usize {
+        self.open -= 1;
         let mut len = 0;
         if let Some(InGroup { bytes, tick }) = ticket.in_group {
             self.group_requests -= 1;
@@ -345,7 +408,7 @@ impl<'a> Session<'a> {
             ));
         }
         // An excessive connection isn't read, so only a finished request or a write to the socket could free its bytes.
-        let is_stuck = if self.wire.queued() > 0 { sent == self.sent } else { self.running.is_empty() };
+        let is_stuck = if self.wire.queued() > 0 { sent == self.sent } else { self.open == 0 };
         self.excessive_ticks = if self.is_excessive() && is_stuck { self.excessive_ticks + 1 } else { 0 };
         if self.excessive_ticks > MAX_EXCESSIVE_TICKS {
             return Err(io::Error::other(
@@ -358,7 +421,7 @@ impl<'a> Session<'a> {
             self.wire.release_buffers();
         }
         // A long request on a slow link is work in progress, too.
-        let is_working = !self.running.is_empty() || (self.wire.is_receiving() && received != self.received);
+        let is_working = self.open > 0 || (self.wire.is_receiving() && received != self.received);
         (self.sent, self.received) = (sent, received);
         if is_working && self.wire.queued() == 0 {
             self.wire.queue_frame(&Frame::Heartbeat)?;

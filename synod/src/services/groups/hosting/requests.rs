@@ -17,7 +17,7 @@ use crate::base::message::SnapshotReport;
 use crate::base::message::catalog::CatalogRequest;
 use crate::base::message::catalog::GroupSpec;
 use crate::base::retry::Retry;
-use crate::net::rpc::{Request, Response};
+use crate::net::rpc::{Calls, Request, Response, Responses};
 use crate::replica::upkeep::compaction::compact_now;
 use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry, Change};
 use crate::services::groups::info::{GroupInfo, NodeInfo, ReplicaInfo};
@@ -43,6 +43,10 @@ enum Drain {
 impl GroupServer {
     pub(crate) fn request(&self, group: u64, request: Request) -> BoxFuture<'_, Response> {
         Box::pin(self.host.request(group, request))
+    }
+
+    pub(crate) fn call_all(&self, group: u64, calls: Calls<'_>) -> Option<Responses<'_>> {
+        self.host.call_all(group, calls)
     }
 
     /// For each replica on this node whose latest snapshot has failed: its group and the cause.

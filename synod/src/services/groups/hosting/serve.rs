@@ -1,11 +1,13 @@
 //! Answers the requests to one group, or says which node can.
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::stream::poll_fn;
 use metrics::{counter, gauge};
 use synod_node::{Consistency, Handle};
 use synod_service::internal::{DISK_FULL, guarded_request, is_unmet, take_fence};
@@ -16,7 +18,8 @@ use super::host::{Host, reply};
 use super::replica::Replica;
 use super::seats::successors;
 use crate::base::metrics::GROUPS_DIVERGED;
-use crate::net::rpc::{Request, Response};
+use crate::net::rpc::{Calls, Request, Response, Responses};
+use crate::replica::batch::ProposedBatch;
 use crate::replica::erased::AnyService;
 use crate::replica::health::LocalHealth;
 use crate::replica::requests::{CUT_OFF_TIMEOUTS, Serve, owned};
@@ -57,12 +60,14 @@ impl Serve for Hosted<'_> {
 }
 
 impl Host {
-    pub(super) async fn request(&self, group: u64, request: Request) -> Response {
+    fn serving(&self, group: u64) -> Option<Arc<Replica>> {
         let serves = |it: &&Arc<Replica>| it.is_active.load(Relaxed) || it.local.leads();
         let replica = self.replicas().range(Key::all_of(group)).map(|(_, it)| it).rfind(serves).cloned();
-        let Some(replica) = replica.filter(|it| it.key.group() == group) else {
-            return self.elsewhere(group);
-        };
+        replica.filter(|it| it.key.group() == group)
+    }
+
+    pub(super) async fn request(&self, group: u64, request: Request) -> Response {
+        let Some(replica) = self.serving(group) else { return self.elsewhere(group) };
         let answered = match request {
             Request::Call(request) => self.call(&replica, None, request).await,
             Request::CallAs { owner, request } => self.call(&replica, Some(owner), request).await,
@@ -84,6 +89,35 @@ impl Host {
         answered.unwrap_or_else(|failure| failure)
     }
 
+    /// See [`Rpc::call_all`](crate::net::rpc::Rpc::call_all).
+    pub(super) fn call_all(&self, group: u64, calls: Calls<'_>) -> Option<Responses<'_>> {
+        let replica = self.serving(group)?;
+        // These are the steps of `call` that may have to wait.
+        let may_wait = self.default.space.is_pacing()
+            || self.default.versions.differ()
+            || !self.configured(&replica).holds()
+            || calls.requests.iter().any(|it| take_fence(it).is_some());
+        let admitted = self.count(replica, calls.requests.iter().map(|it| it.len() + REQUEST_BYTES).sum());
+        if may_wait || !admitted.fits {
+            return None;
+        }
+        let check = |request: &Bytes| self.check_call(&admitted.replica, request);
+        let mut batch = ProposedBatch::new(&admitted.hosted(), calls, check);
+        Some(Box::pin(poll_fn(move |cx| batch.poll_next(cx, &admitted.hosted()))))
+    }
+
+    fn check_call(&self, replica: &Replica, request: &Bytes) -> Result<(), Response> {
+        // Validate the command before it enters the log, because a replica that can't decode an entry stalls.
+        (replica.kind.app.validate)(request).map_err(|why| self.unknown_command(replica.key.group(), why))?;
+        if self.is_disk_full.load(Relaxed)
+            && replica.local.leads()
+            && !(replica.kind.app.frees_space)(request)
+        {
+            return Err(self.refusal_for_full_disk(replica));
+        }
+        Ok(())
+    }
+
     /// Proposes a command. A follower's replica gets the command too: that wakes it, so it finds out if its leader has gone.
     async fn call(
         &self,
@@ -91,15 +125,7 @@ impl Host {
         owner: Option<String>,
         request: Bytes,
     ) -> Result<Response, Response> {
-        // Validate the command before it enters the log, because a replica that can't decode an entry stalls.
-        (replica.kind.app.validate)(&request)
-            .map_err(|why| self.unknown_command(replica.key.group(), why))?;
-        if self.is_disk_full.load(Relaxed)
-            && replica.local.leads()
-            && !(replica.kind.app.frees_space)(&request)
-        {
-            return Err(self.refusal_for_full_disk(replica));
-        }
+        self.check_call(replica, &request)?;
         let _admitted = self.admit(replica, request.len())?;
         self.default.space.pace(self.election_timeout).await;
         let fenced = take_fence(&request);
@@ -286,27 +312,41 @@ impl Host {
     }
 
     /// Counts a request against the limits, or refuses it. A group's only request may exceed them, so that other groups can't starve that group.
-    fn admit<'a>(&'a self, replica: &'a Replica, len: usize) -> Result<Admitted<'a>, Response> {
-        let (cost, limit) = (len + REQUEST_BYTES, self.options.max_bytes_in_flight);
-        let own = replica.bytes_in_flight.fetch_add(cost, Relaxed);
-        let all = self.bytes_in_flight.fetch_add(cost, Relaxed);
-        let admitted = Admitted { host: self, replica, cost };
-        if own == 0 && all < limit.saturating_mul(2) || own + cost <= limit / SHARES && all + cost <= limit {
+    fn admit<'a>(&'a self, replica: &'a Replica, len: usize) -> Result<Admitted<'a, &'a Replica>, Response> {
+        let admitted = self.count(replica, len + REQUEST_BYTES);
+        if admitted.fits || admitted.is_exempt {
             return Ok(admitted);
         }
         counter!("synod_refusals_total", "reason" => "group_bytes").increment(1);
         Err(Response::Busy("the group or its node has too many requests in progress".to_owned()))
     }
+
+    fn count<R: Deref<Target = Replica>>(&self, replica: R, cost: usize) -> Admitted<'_, R> {
+        let limit = self.options.max_bytes_in_flight;
+        let own = replica.bytes_in_flight.fetch_add(cost, Relaxed);
+        let all = self.bytes_in_flight.fetch_add(cost, Relaxed);
+        let fits = own + cost <= limit / SHARES && all + cost <= limit;
+        Admitted { host: self, replica, cost, fits, is_exempt: own == 0 && all < limit.saturating_mul(2) }
+    }
 }
 
-/// A request in progress.
-struct Admitted<'a> {
+/// A request or a batch that counts against the limits.
+struct Admitted<'a, R: Deref<Target = Replica>> {
     host: &'a Host,
-    replica: &'a Replica,
+    replica: R,
     cost: usize,
+    fits: bool,
+    /// Whether it may exceed the limits, as its group's only request.
+    is_exempt: bool,
 }
 
-impl Drop for Admitted<'_> {
+impl Admitted<'_, Arc<Replica>> {
+    fn hosted(&self) -> Hosted<'_> {
+        Hosted(self.host, &self.replica)
+    }
+}
+
+impl<R: Deref<Target = Replica>> Drop for Admitted<'_, R> {
     fn drop(&mut self) {
         self.host.bytes_in_flight.fetch_sub(self.cost, Relaxed);
         self.replica.bytes_in_flight.fetch_sub(self.cost, Relaxed);

@@ -1,0 +1,25 @@
+//! Calls that pass through the layers together. On the wire, each is an ordinary request, so every release understands them.
+
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+
+use super::dial::Target;
+use crate::base::message::Response;
+
+/// The calls of one caller to one group.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Calls<'a> {
+    pub(crate) requests: &'a [Bytes],
+    /// `None` for the default group.
+    pub(crate) group: Option<u64>,
+    /// The name in the client's certificate. Only the node that has checked it sets this.
+    pub(crate) owner: Option<&'a str>,
+    /// The node to ask, if the caller has chosen one.
+    pub(crate) via: Option<&'a Target>,
+}
+
+/// Some responses, each with the position of its request.
+pub(crate) type Answered = Vec<(usize, Response)>;
+
+/// One response for each call, as soon as it is known.
+pub(crate) type Responses<'a> = BoxStream<'a, Answered>;

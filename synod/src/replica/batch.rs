@@ -1,0 +1,45 @@
+//! Proposes a batch of calls on a replica of any group.
+
+use std::borrow::Cow;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use synod_node::internal::{self, propose_all};
+
+use super::requests::{Serve, owned};
+use crate::net::rpc::{Answered, Calls, Response};
+
+pub(crate) struct ProposedBatch {
+    refused: Answered,
+    proposals: internal::Calls,
+}
+
+impl ProposedBatch {
+    /// Proposes the requests that pass `check`.
+    pub(crate) fn new(
+        replica: &impl Serve,
+        calls: Calls<'_>,
+        check: impl Fn(&Bytes) -> Result<(), Response>,
+    ) -> Self {
+        let (mut accepted, mut refused) = (Vec::with_capacity(calls.requests.len()), Vec::new());
+        for (at, request) in calls.requests.iter().enumerate() {
+            let checked = check(request).and_then(|()| match calls.owner {
+                None => Ok(Cow::Borrowed(&**request)),
+                owner => owned(owner, request.clone()).map(|it| Cow::Owned(it.into())),
+            });
+            match checked {
+                Ok(request) => accepted.push((at, request)),
+                Err(refusal) => refused.push((at, refusal)),
+            }
+        }
+        Self { refused, proposals: propose_all(replica.handle(), &accepted) }
+    }
+
+    pub(crate) fn poll_next(&mut self, cx: &Context<'_>, replica: &impl Serve) -> Poll<Option<Answered>> {
+        if !self.refused.is_empty() {
+            return Poll::Ready(Some(std::mem::take(&mut self.refused)));
+        }
+        let respond = |(at, outcome)| (at, replica.respond(outcome));
+        Poll::Ready(ready!(self.proposals.poll_next(cx)).map(|some| some.into_iter().map(respond).collect()))
+    }
+}

@@ -1,0 +1,271 @@
+//! Lets the concurrent commands of a client make their first attempt together.
+//!
+//! ```text
+//!  callers ─ join ─▶ one buffer ─ the batch's task ─▶ the cluster ─ answers ─▶ each caller's place
+//! ```
+//!
+//! A batch is open until its task runs, so load makes batches and no timer does. The task has the only timer, and sets it to the earliest deadline.
+//! Answers are delivered as they arrive, so no command waits for the outcome of another. A command that needs a retry continues alone.
+
+use core::future::poll_fn;
+use core::mem::{replace, take};
+use core::ops::Range;
+use core::pin::Pin;
+use core::task::{Context, Poll, Waker};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use bytes::Bytes;
+use futures_core::future::BoxFuture;
+use futures_core::stream::BoxStream;
+use synod_transport::time::Instant;
+
+use crate::answer::{Answer, NO_ANSWER};
+use crate::request::Request;
+
+/// A batch ends with the command that takes it to one of these limits. Larger ones would save nothing, and leave the processor's cache.
+const MAX_CALLS: usize = 256;
+const MAX_BYTES: usize = 64 << 10;
+
+/// Answers, each with the position of its request. `None` says that the request has had no effect, and can be sent alone at once.
+pub type Answers<'a> = BoxStream<'a, Vec<(usize, Option<Answer>)>>;
+
+/// A command that hasn't been sent yet.
+#[derive(Debug)]
+pub struct NewCall<'a> {
+    pub(crate) request: Request<'a>,
+    pub(crate) deadline: Instant,
+}
+
+/// The open batch of a client, and the runtime `R` of its task. Callers on another runtime don't join it, because nobody may be driving this one.
+#[derive(Debug)]
+pub struct Batcher<R>(Mutex<Option<(R, Weak<Mutex<State>>)>>);
+
+/// Commands that travel together. Dropping it ends the attempt for those that have no answer.
+#[derive(Debug)]
+pub struct Batch {
+    state: Arc<Mutex<State>>,
+    /// The place of each request that may have been sent.
+    sent: Vec<usize>,
+}
+
+/// A caller's place in a batch. It resolves to the reply, or else to the request and its answer, if any.
+#[derive(Debug)]
+pub struct Ticket {
+    state: Arc<Mutex<State>>,
+    /// `None` once it has resolved.
+    place: Option<usize>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The requests, until they move to `sealed`.
+    buffer: Vec<u8>,
+    sealed: Option<Bytes>,
+    places: Vec<Place>,
+    /// Invariant: how many places are `Waiting`.
+    waiting: usize,
+    task: Option<Waker>,
+}
+
+#[derive(Debug)]
+struct Place {
+    request: Range<usize>,
+    deadline: Instant,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Waiting(Option<Waker>),
+    Ended(Option<Answer>),
+    Left,
+}
+
+impl<R> Default for Batcher<R> {
+    fn default() -> Self {
+        Self(Mutex::new(None))
+    }
+}
+
+impl<R: PartialEq> Batcher<R> {
+    /// Adds a call to the open batch, or to a new one. Spawn [`Batch::run`] for a new one on this runtime.
+    pub fn join(&self, runtime: R, call: &NewCall<'_>) -> (Ticket, Option<Batch>) {
+        let mut open = lock(&self.0);
+        if let Some(state) = open.as_ref().filter(|it| it.0 == runtime).and_then(|it| it.1.upgrade()) {
+            let place = lock(&state).add(call);
+            if place.is_some() {
+                return (Ticket { state, place }, None);
+            }
+        }
+        let mut state = State::default();
+        let (place, state) = (state.add(call), Arc::new(Mutex::new(state)));
+        *open = Some((runtime, Arc::downgrade(&state)));
+        (Ticket { state: Arc::clone(&state), place }, Some(Batch { state, sent: Vec::new() }))
+    }
+}
+
+impl Batch {
+    /// Sends the requests, and delivers their answers until no caller waits. If `send` returns `None`, each caller sends its own request.
+    pub async fn run<'a>(
+        mut self,
+        send: impl FnOnce(&[Bytes]) -> Option<Answers<'a>>,
+        sleep_until: impl Fn(Instant) -> BoxFuture<'a, ()>,
+    ) {
+        yield_once().await;
+        let Some(mut answers) = send(&self.seal()) else { return self.sent.clear() };
+        let mut timer = None;
+        poll_fn(|cx| {
+            while let Poll::Ready(next) = answers.as_mut().poll_next(cx) {
+                let Some(next) = next else { return Poll::Ready(()) };
+                self.deliver(next);
+            }
+            while let Some(earliest) = self.earliest_deadline(cx) {
+                let (due, sleep) = timer.get_or_insert_with(|| (earliest, sleep_until(earliest)));
+                core::task::ready!(sleep.as_mut().poll(cx));
+                self.expire(*due);
+                timer = None;
+            }
+            Poll::Ready(())
+        })
+        .await;
+    }
+
+    /// Returns the requests of the callers that still wait.
+    fn seal(&mut self) -> Vec<Bytes> {
+        let mut state = lock(&self.state);
+        let (buffer, mut requests) = (state.seal().clone(), Vec::with_capacity(state.waiting));
+        self.sent.reserve(state.waiting);
+        for (at, place) in state.places.iter().enumerate() {
+            if place.is_waiting() {
+                self.sent.push(at);
+                requests.push(buffer.slice(place.request.clone()));
+            }
+        }
+        requests
+    }
+
+    fn deliver(&self, answers: Vec<(usize, Option<Answer>)>) {
+        self.end(answers.into_iter().filter_map(|(at, answer)| Some((self.sent.get(at).copied()?, answer))));
+    }
+
+    /// The last caller that leaves wakes the task.
+    fn earliest_deadline(&self, cx: &Context<'_>) -> Option<Instant> {
+        let mut state = lock(&self.state);
+        state.task = Some(cx.waker().clone());
+        state.places.iter().filter(|it| it.is_waiting()).map(|it| it.deadline).min()
+    }
+
+    fn expire(&self, now: Instant) {
+        self.end_where(|place| place.deadline <= now, Some(NO_ANSWER));
+    }
+
+    /// Without a reason for doubt, the callers send their requests alone.
+    fn end_where(&self, is_over: impl Fn(&Place) -> bool, doubt: Option<&str>) {
+        let state = lock(&self.state);
+        let over = state.places.iter().enumerate().filter(|(_, it)| it.is_waiting() && is_over(it));
+        let over = Vec::from_iter(over.map(|(at, _)| at));
+        drop(state);
+        self.end(over.into_iter().map(|at| (at, doubt.map(|why| Answer::InDoubt(why.to_owned())))));
+    }
+
+    fn end(&self, answers: impl Iterator<Item = (usize, Option<Answer>)>) {
+        let mut state = lock(&self.state);
+        let mut callers = Vec::with_capacity(state.waiting);
+        callers.extend(answers.filter_map(|(at, answer)| state.end(at, Stage::Ended(answer))));
+        drop(state);
+        callers.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Drop for Batch {
+    fn drop(&mut self) {
+        lock(&self.state).seal();
+        let was_sent = !self.sent.is_empty();
+        self.end_where(|_| true, was_sent.then_some("the connection or its runtime has ended"));
+    }
+}
+
+impl Future for Ticket {
+    type Output = Result<Bytes, (Bytes, Option<Answer>)>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.get_mut();
+        let mut state = lock(&this.state);
+        let Some(place) = this.place.and_then(|at| state.places.get_mut(at)) else { return Poll::Pending };
+        let Stage::Ended(answer) = &mut place.stage else {
+            // Dropping a waker can run foreign code, so that happens without the lock.
+            let _earlier = replace(&mut place.stage, Stage::Waiting(Some(cx.waker().clone())));
+            drop(state);
+            return Poll::Pending;
+        };
+        this.place = None;
+        Poll::Ready(match (answer.take(), place.request.clone()) {
+            (Some(Answer::Done(reply)), _) => Ok(reply),
+            // A copy, because the log may keep the request, and must not keep the whole batch.
+            (answer, request) => Err((Bytes::copy_from_slice(&state.seal().slice(request)), answer)),
+        })
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        let Some(at) = self.place else { return };
+        let mut state = lock(&self.state);
+        let _own = state.end(at, Stage::Left);
+        let task = if state.waiting == 0 { state.task.take() } else { None };
+        drop(state);
+        task.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl State {
+    /// Returns the call's place, unless the batch is full or has left.
+    fn add(&mut self, call: &NewCall<'_>) -> Option<usize> {
+        let (start, at) = (self.buffer.len(), self.places.len());
+        if self.sealed.is_some() || start >= MAX_BYTES || at >= MAX_CALLS {
+            return None;
+        }
+        call.request.append_to(&mut self.buffer);
+        let request = start..self.buffer.len();
+        self.places.push(Place { request, deadline: call.deadline, stage: Stage::Waiting(None) });
+        self.waiting += 1;
+        Some(at)
+    }
+
+    fn seal(&mut self) -> &Bytes {
+        self.sealed.get_or_insert_with(|| take(&mut self.buffer).into())
+    }
+
+    /// Changes a place that is waiting, and returns its waker.
+    fn end(&mut self, at: usize, stage: Stage) -> Option<Waker> {
+        let place = self.places.get_mut(at)?;
+        let Stage::Waiting(caller) = &mut place.stage else { return None };
+        let caller = caller.take();
+        place.stage = stage;
+        self.waiting -= 1;
+        caller
+    }
+}
+
+impl Place {
+    fn is_waiting(&self) -> bool {
+        matches!(self.stage, Stage::Waiting(_))
+    }
+}
+
+/// Lets the callers join that are ready to run. On a multi-threaded runtime, a new task would run before them.
+async fn yield_once() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
