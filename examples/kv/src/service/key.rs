@@ -19,6 +19,13 @@ pub(super) enum Key {
 }
 
 impl Key {
+    /// A short key is padded with zeros, which keeps its order.
+    #[inline]
+    fn start(&self) -> Option<u128> {
+        let Self::Short(_, bytes) = self else { return None };
+        bytes.first_chunk().copied().map(u128::from_be_bytes)
+    }
+
     fn bytes(&self) -> &[u8] {
         match self {
             Self::Short(len, bytes) => bytes.get(..usize::from(*len)).unwrap_or_default(),
@@ -53,14 +60,20 @@ impl PartialEq for Key {
 impl Eq for Key {}
 
 impl PartialOrd for Key {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
 impl Ord for Key {
+    /// Most keys differ in their first 16 bytes, and comparing those as one number saves a call of `memcmp`.
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        self.bytes().cmp(other.bytes())
+        match (self.start(), other.start()) {
+            (Some(own), Some(other)) if own != other => own.cmp(&other),
+            _ => self.bytes().cmp(other.bytes()),
+        }
     }
 }
 
