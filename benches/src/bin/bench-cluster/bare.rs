@@ -34,13 +34,14 @@ pub(crate) fn measure(directory: &Path, rounds: usize, time: Duration) -> Result
         .collect())
 }
 
-/// Each writer has a file whose blocks are already written, so a sync changes no metadata.
+/// A file whose blocks are already written, so that a sync changes no metadata.
+pub(crate) fn preallocated(directory: &Path, bytes: usize) -> io::Result<File> {
+    let mut file = tempfile::tempfile_in(directory)?;
+    (0..bytes / 4096).try_for_each(|_| file.write_all(&[0; 4096]))?;
+    file.sync_all().map(|()| file)
+}
+
 fn appends(directory: &Path, writers: usize, time: Duration) -> Result<Vec<Sample>> {
-    let prepare = |_| {
-        let mut file = tempfile::tempfile_in(directory)?;
-        (0..FILE_BYTES / 4096).try_for_each(|_| file.write_all(&[0; 4096]))?;
-        file.sync_all().map(|()| file)
-    };
     let append = |file: &File| {
         let mut offset = 0;
         Sample::of(time, || {
@@ -49,7 +50,7 @@ fn appends(directory: &Path, writers: usize, time: Duration) -> Result<Vec<Sampl
             Ok(file.sync_data()?)
         })
     };
-    let files = (0..writers).map(prepare).collect::<io::Result<Vec<_>>>()?;
+    let files = (0..writers).map(|_| preallocated(directory, FILE_BYTES)).collect::<io::Result<Vec<_>>>()?;
     std::thread::scope(|scope| {
         let threads: Vec<_> = files.iter().map(|file| scope.spawn(|| append(file))).collect();
         threads
@@ -59,11 +60,16 @@ fn appends(directory: &Path, writers: usize, time: Duration) -> Result<Vec<Sampl
     })
 }
 
-fn round_trips(time: Duration) -> Result<Sample> {
+pub(crate) fn connected_pair() -> io::Result<(TcpStream, TcpStream)> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let mut client = TcpStream::connect(listener.local_addr()?)?;
+    let client = TcpStream::connect(listener.local_addr()?)?;
     let (server, _) = listener.accept()?;
     client.set_nodelay(true).and_then(|()| server.set_nodelay(true))?;
+    Ok((client, server))
+}
+
+fn round_trips(time: Duration) -> Result<Sample> {
+    let (mut client, server) = connected_pair()?;
     let echo = std::thread::spawn(move || {
         let mut buffer = [0; VALUE_BYTES];
         loop {

@@ -2,9 +2,12 @@
 
 mod bare;
 mod kv;
+mod limit;
+mod program;
 mod workload;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
@@ -12,7 +15,7 @@ use synod_benches::cluster::etcd::Etcd;
 use synod_benches::cluster::http;
 use synod_benches::cluster::load;
 use synod_benches::cluster::processes::{Processes, data_directory};
-use synod_benches::figure::{Figure, Row, write_all};
+use synod_benches::figure::{Figure, Row, parse, write_all};
 use synod_benches::measure::{Effort, number};
 use synod_kit::load::{Round, Sample};
 
@@ -24,7 +27,7 @@ use workload::{Connection, Operation, Workload};
 struct Args {
     #[command(flatten)]
     effort: Effort,
-    /// Only the rows whose name contains one of these, such as `puts/leader/64/`, `/http`, `large/` or `bare`.
+    /// Only the rows whose name contains one of these, such as `puts/leader/64/`, `/http`, `large/`, `program/` or `bare`.
     #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
     /// The program `etcd` [default: version 3.5, from Debian 13].
@@ -33,6 +36,15 @@ struct Args {
     /// The program `synod-kv` [default: builds it].
     #[arg(long, value_name = "FILE")]
     server: Option<PathBuf>,
+    /// Also measures this program `synod-etcd`, with the same client as etcd.
+    #[arg(long, value_name = "FILE")]
+    synod_etcd: Option<PathBuf>,
+    /// Also measures our client and server from another commit. The directory has its `bench-cluster` and `synod-kv`.
+    #[arg(long, value_name = "DIRECTORY")]
+    against: Option<PathBuf>,
+    /// Runs a node of the rows `program/`.
+    #[arg(long, hide = true, num_args = 4)]
+    node: Vec<String>,
     /// A directory on the disk to measure.
     #[arg(long, value_name = "DIRECTORY", default_value = ".")]
     data: PathBuf,
@@ -49,6 +61,8 @@ enum Contender {
     Remote,
     Http,
     Etcd,
+    SynodEtcd,
+    Limit,
 }
 
 /// One table.
@@ -64,13 +78,25 @@ struct Case {
 /// The cases that run on one pair of clusters, each with its chosen contenders.
 type Tables = Vec<(Case, Vec<Contender>)>;
 
+fn main() -> Result<()> {
+    let args = Args::parse();
+    match args.node.as_slice() {
+        [data, address, peers, is_tuned] => program::serve(data, address, peers, is_tuned.parse()?),
+        _ => run(args),
+    }
+}
+
 // The load generator has one thread, so that it leaves the other cores to the servers.
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<()> {
-    let args = Args::parse();
+async fn run(args: Args) -> Result<()> {
     let keys = if args.effort.quick { args.keys.min(10_000) } else { args.keys };
     let all = [cases(keys, args.rate), large_cases(10 * keys)].map(|cases| args.choose(cases));
-    ensure!(all.iter().any(|tables| !tables.is_empty()) || args.is_chosen("bare"), "no row has such a name");
+    let mut own = program::cases();
+    own.retain(|it| args.is_chosen(&format!("{}/{}/", it.name, it.callers)));
+    ensure!(
+        all.iter().any(|tables| !tables.is_empty()) || !own.is_empty() || args.is_chosen("bare"),
+        "no row has such a name"
+    );
     if args.is_chosen("bare") {
         let ((rounds, time), directory) = (load::rounds(args.effort), data_directory(&args.data)?);
         write_all(&bare::measure(directory.path(), rounds, time / 2)?, &mut std::io::stdout())?;
@@ -78,19 +104,27 @@ async fn main() -> Result<()> {
     for tables in all {
         measure(&args, tables).await?;
     }
+    if !own.is_empty() {
+        program::measure(data_directory(&args.data)?.path(), own, args.effort).await?;
+    }
     Ok(())
 }
 
 async fn measure(args: &Args, tables: Tables) -> Result<()> {
     let Some(keys) = tables.first().map(|(case, _)| case.workload.keys) else { return Ok(()) };
-    let needs = |etcd| tables.iter().flat_map(|(_, all)| all).any(|it| (*it == Contender::Etcd) == etcd);
+    let needs = |contender| tables.iter().any(|(_, all)| all.contains(&contender));
     let directory = data_directory(&args.data)?;
-    let mut systems = Systems { kv: None, etcd: None };
-    if needs(false) {
+    let mut systems =
+        Systems { kv: None, etcd: None, synod_etcd: None, directory: directory.path().to_owned() };
+    if needs(Contender::Remote) || needs(Contender::Http) {
         systems.kv = Some(Kv::start(args.server.as_deref(), directory.path()).await?);
     }
-    if needs(true) {
+    if needs(Contender::Etcd) {
         systems.etcd = Some(Etcd::start(args.etcd.as_deref(), directory.path()).await?);
+    }
+    if needs(Contender::SynodEtcd) {
+        let ours = Etcd::start(args.synod_etcd.as_deref(), &directory.path().join("ours")).await?;
+        systems.synod_etcd = Some(Etcd { name: "synod-etcd".to_owned(), ..ours });
     }
     systems.fill(keys).await?;
     for (case, contenders) in tables {
@@ -109,11 +143,25 @@ async fn measure(args: &Args, tables: Tables) -> Result<()> {
             let row = case.workload.rate.into_iter().fold(row, |row, rate| row.with("rate", rate.into()));
             write_all(&load::figures(&row, "throughput", samples), &mut std::io::stdout())?;
         }
+        if let Some(other) = args.against.as_ref().filter(|_| contenders.contains(&Contender::Remote)) {
+            write_all(&args.measure_other(other, case)?, &mut std::io::stdout())?;
+        }
     }
     Ok(write_all(&systems.peak_memory(keys)?, &mut std::io::stdout())?)
 }
 
 impl Args {
+    fn measure_other(&self, programs: &Path, case: Case) -> Result<Vec<Figure>> {
+        let mut command = Command::new(programs.join("bench-cluster"));
+        command.arg("--server").arg(programs.join("synod-kv")).arg("--data").arg(&self.data);
+        command.args(["--only", &case.row_name(Contender::Remote)]);
+        command.args([format!("--keys={}", self.keys), format!("--rate={}", self.rate)]);
+        command.args(self.effort.quick.then_some("--quick")).args(self.effort.long.then_some("--long"));
+        let figures =
+            parse(&synod_kit::output(&mut command)?)?.into_iter().filter(|it| it.bench == case.name);
+        Ok(figures.map(|it| Figure { implementation: "the other commit".to_owned(), ..it }).collect())
+    }
+
     fn is_chosen(&self, name: &str) -> bool {
         self.only.is_empty() || self.only.iter().any(|it| name.contains(it))
     }
@@ -122,6 +170,7 @@ impl Args {
         let chosen = cases.into_iter().map(|case| {
             let mut contenders = case.contenders();
             contenders.retain(|it| self.is_chosen(&case.row_name(*it)));
+            contenders.retain(|it| *it != Contender::SynodEtcd || self.synod_etcd.is_some());
             (case, contenders)
         });
         chosen.filter(|(_, contenders)| !contenders.is_empty()).collect()
@@ -137,7 +186,7 @@ fn cases(keys: u64, rate: u32) -> Vec<Case> {
     };
     let mut cases = Vec::new();
     cases.extend(
-        [1, 16, 64, 250, 4096].map(|callers| case("puts/leader", true, Operation::Put, callers, None)),
+        [1, 16, 64, 250, 1000, 4096].map(|callers| case("puts/leader", true, Operation::Put, callers, None)),
     );
     cases.extend([64, 4096].map(|callers| case("puts/follower", false, Operation::Put, callers, None)));
     cases.push(case("reads/leader", true, Operation::Read, 64, None));
@@ -159,7 +208,8 @@ fn large_cases(keys: u64) -> Vec<Case> {
 
 impl Case {
     fn contenders(self) -> Vec<Contender> {
-        let mut all = vec![Contender::Remote, Contender::Http, Contender::Etcd];
+        let mut all = vec![Contender::Remote, Contender::Http, Contender::Etcd, Contender::SynodEtcd];
+        all.extend((self.name == "puts/leader").then_some(Contender::Limit));
         let has_http = self.workload.callers <= http::MAX_CONNECTIONS && !self.is_large;
         all.retain(|it| *it != Contender::Http || has_http);
         all
@@ -170,6 +220,8 @@ impl Case {
             Contender::Remote => "remote",
             Contender::Http => "http",
             Contender::Etcd => "etcd",
+            Contender::SynodEtcd => "synod-etcd",
+            Contender::Limit => "limit",
         };
         format!("{}/{}/{contender}", self.name, self.workload.callers)
     }
@@ -179,6 +231,8 @@ impl Case {
 struct Systems {
     kv: Option<Kv>,
     etcd: Option<Etcd>,
+    synod_etcd: Option<Etcd>,
+    directory: PathBuf,
 }
 
 impl Systems {
@@ -189,6 +243,8 @@ impl Systems {
             Contender::Remote => "synod-kv, redirected",
             Contender::Http => "synod-kv over HTTP",
             Contender::Etcd => self.etcd.as_ref().map_or("etcd", |etcd| &etcd.name),
+            Contender::SynodEtcd => "synod-etcd",
+            Contender::Limit => "the limit",
         }
     }
 
@@ -198,7 +254,7 @@ impl Systems {
             workload::fill(keys, async || Ok(Connection::Remote(client.clone()))).await?;
             kv.processes.until_idle().await?;
         }
-        if let Some(etcd) = &self.etcd {
+        for etcd in self.etcd.iter().chain(&self.synod_etcd) {
             let client = etcd.client(true).await?;
             workload::fill(keys, async || Ok(Connection::Etcd(Box::new(client.kv_client())))).await?;
             etcd.processes.until_idle().await?;
@@ -208,8 +264,13 @@ impl Systems {
 
     async fn round(&self, case: Case, contender: Contender, effort: Effort) -> Result<Sample> {
         let (Case { workload, at_leader, .. }, (_, time)) = (case, load::rounds(effort));
-        if contender == Contender::Etcd {
-            let etcd = self.etcd.as_ref().context("etcd doesn't run")?;
+        let etcd = match contender {
+            Contender::Limit => return limit::round(&self.directory, workload, time),
+            Contender::Etcd => &self.etcd,
+            Contender::SynodEtcd => &self.synod_etcd,
+            Contender::Remote | Contender::Http => &None,
+        };
+        if let Some(etcd) = etcd {
             let client = etcd.client(at_leader).await?;
             let connect = async || Ok(Connection::Etcd(Box::new(client.kv_client())));
             let progress = async || {
@@ -233,7 +294,7 @@ impl Systems {
 
     fn peak_memory(&self, keys: u64) -> Result<Vec<Figure>> {
         let kv = self.kv.iter().map(|kv| ("synod-kv", &kv.processes));
-        let etcd = self.etcd.iter().map(|etcd| (etcd.name.as_str(), &etcd.processes));
+        let etcd = self.etcd.iter().chain(&self.synod_etcd).map(|etcd| (etcd.name.as_str(), &etcd.processes));
         let figure = |(name, processes): (&str, &Processes)| {
             let mebibytes = number(processes.peak_memory()? >> 20);
             Ok(Row::new("memory", name).with("keys", keys).figure("largest node", mebibytes, "MiB"))

@@ -6,9 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use synod_bench_cores::typed::{ByteCount, Command};
-use synod_node::{Consistency, Handle, NodeError, Options, Service};
+use synod_node::internal::propose_all;
+use synod_node::{Consistency, Handle, NodeError, Options, ProposeError, Service};
 use synod_raft::{Config, Raft};
+use synod_service::internal::{Answers, Batcher, NewCall, Ticket};
 use synod_service::{Answer, Ask, Client, Replica};
 use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, NodeId};
@@ -38,7 +41,11 @@ pub(crate) async fn typed() -> Result<impl Cluster> {
         Options { fast_service: true, snapshot_after_commands: 20 * SNAPSHOT_AFTER, ..Options::default() };
     let nodes = Nodes::start(options, || Replica::new(ByteCount(0))).await?;
     nodes.leader.propose(Replica::<ByteCount>::migration()).await?;
-    let local = Local { leader: nodes.leader.clone(), origin: tokio::time::Instant::now() };
+    let local = Local {
+        leader: nodes.leader.clone(),
+        origin: tokio::time::Instant::now(),
+        batcher: Batcher::default(),
+    };
     Ok(Running { caller: Client::<ByteCount>::new(Arc::new(local)), nodes, sum: |replica| replica.app().0 })
 }
 
@@ -144,10 +151,11 @@ impl Caller for Client<ByteCount> {
     }
 }
 
-/// Takes a client's commands to the leader, and validates them as a server does.
+/// Takes a client's commands to the leader, and batches and validates them as `synod::Node` does.
 struct Local {
     leader: Handle<Replica<ByteCount>>,
     origin: tokio::time::Instant,
+    batcher: Batcher<tokio::runtime::Id>,
 }
 
 #[async_trait::async_trait]
@@ -157,8 +165,18 @@ impl synod_service::Cluster for Local {
         if let Err(why) = Replica::<ByteCount>::validate(request) {
             return Answer::Refused(why);
         }
-        let reply = self.leader.propose(request.clone()).await;
-        reply.map_or_else(|error| Answer::InDoubt(error.to_string()), Answer::Done)
+        answer(self.leader.propose(request.clone()).await)
+    }
+
+    fn join_batch(&self, call: &NewCall<'_>) -> Option<Ticket> {
+        let (ticket, new) = self.batcher.join(tokio::runtime::Handle::current().id(), call);
+        if let Some(batch) = new {
+            let (leader, origin) = (self.leader.clone(), self.origin);
+            let sleep_until =
+                move |due: Instant| tokio::time::sleep_until(origin + due.since(Instant::ZERO)).boxed();
+            tokio::spawn(batch.run(move |requests| propose_batch(&leader, requests), sleep_until));
+        }
+        Some(ticket)
     }
 
     fn now(&self) -> Instant {
@@ -168,4 +186,15 @@ impl synod_service::Cluster for Local {
     async fn sleep(&self, time: Duration) {
         tokio::time::sleep(time).await;
     }
+}
+
+fn propose_batch(leader: &Handle<Replica<ByteCount>>, requests: &[Bytes]) -> Option<Answers<'static>> {
+    requests.iter().try_for_each(Replica::<ByteCount>::validate).ok()?;
+    let mut calls = propose_all(leader, &Vec::from_iter(requests.iter().enumerate()));
+    let outcomes = stream::poll_fn(move |cx| calls.poll_next(cx));
+    Some(outcomes.map(|some| some.into_iter().map(|(at, it)| (at, Some(answer(it)))).collect()).boxed())
+}
+
+fn answer(outcome: Result<Bytes, ProposeError>) -> Answer {
+    outcome.map_or_else(|error| Answer::InDoubt(error.to_string()), Answer::Done)
 }
