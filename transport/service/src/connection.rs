@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::{Buf as _, Bytes};
 use futures_core::future::BoxFuture;
 use synod_transport::time::Instant;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
 
 use crate::answer::{Answer, Ask};
 use crate::batch::{NewCall, Ticket};
@@ -30,6 +30,9 @@ const MAX_SESSIONS_IN_FLIGHT: usize = MAX_SESSIONS / 4;
 /// For how long queries go straight to postcard after a node has asked for it. The cluster may be migrated meanwhile.
 const POSTCARD_QUERIES: Duration = Duration::from_secs(10);
 
+/// How long callers wait for the one that opens their session. Its future may never be polled again.
+const OPENING_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// A cluster, and a session with it.
 pub struct ClientSession {
     pub(crate) cluster: Arc<dyn Cluster>,
@@ -37,7 +40,7 @@ pub struct ClientSession {
     in_flight: Semaphore,
     sessions_in_flight: Semaphore,
     /// Held while a session is opened, so that concurrent callers use slots of that session instead of opening their own.
-    opening: tokio::sync::Mutex<()>,
+    opening: Mutex<Arc<tokio::sync::Mutex<()>>>,
     /// Until when queries use postcard, in nanoseconds.
     postcard_until: AtomicU64,
 }
@@ -67,7 +70,7 @@ impl ClientSession {
             slots: Arc::default(),
             in_flight: Semaphore::new(MAX_IN_FLIGHT),
             sessions_in_flight: Semaphore::new(MAX_SESSIONS_IN_FLIGHT),
-            opening: tokio::sync::Mutex::new(()),
+            opening: Mutex::default(),
             postcard_until: AtomicU64::new(0),
         })
     }
@@ -99,8 +102,7 @@ impl ClientSession {
 
     async fn find_session<'a>(&'a self, turn: &mut Turn<'a>, deadline: Instant) -> Result<(), CallError> {
         if turn.reserved.is_none() && self.slots.format() != Some(Format::Postcard) {
-            let _first =
-                before(&*self.cluster, deadline, self.opening.lock()).await.ok_or_else(no_session)?;
+            let _first = self.lock_opening(deadline).await?;
             turn.reserved = self.slots.reserve();
             if turn.reserved.is_none() && self.slots.format() != Some(Format::Postcard) {
                 turn.reserved = Some(self.open(deadline).await?);
@@ -114,6 +116,25 @@ impl ClientSession {
             turn.reserved = Some(self.open(deadline).await?);
         }
         Ok(())
+    }
+
+    /// After the timeout, all waiting callers move to one new lock. So an outage costs a session per timeout, and not one per caller.
+    async fn lock_opening(&self, deadline: Instant) -> Result<OwnedMutexGuard<()>, CallError> {
+        let current = || self.opening.lock().unwrap_or_else(PoisonError::into_inner);
+        loop {
+            let (lock, due) =
+                (Arc::clone(&current()), deadline.min(self.cluster.now().plus(OPENING_TIMEOUT)));
+            if let Some(guard) = before(&*self.cluster, due, Arc::clone(&lock).lock_owned()).await {
+                return Ok(guard);
+            }
+            let mut current = current();
+            if Arc::ptr_eq(&current, &lock) {
+                *current = Arc::default();
+            }
+            if due == deadline {
+                return Err(no_session());
+            }
+        }
     }
 
     /// Lets a [`Turn::request`] join a batch, unless no other command is in flight.
