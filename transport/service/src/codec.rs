@@ -74,6 +74,7 @@ impl Format {
     }
 
     /// Decodes a command that is already in the log. Every version must read it in the same way, so postcard gets none of the checks of `decode`.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn decode_accepted<T: Serialize + DeserializeOwned>(
         self,
         bytes: &[u8],
@@ -86,6 +87,7 @@ impl Format {
 
     /// Like [`decode_accepted`](Self::decode_accepted). `legacy` is set if an earlier release has written the command. Also returns another
     /// encoding if `decode_accepted` wouldn't get the same value from these bytes.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn decode_entry<T: Serialize + DeserializeOwned>(
         self,
         bytes: &[u8],

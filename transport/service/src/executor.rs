@@ -12,7 +12,7 @@ use synod_transport::store::StoreError;
 use crate::app::App;
 use crate::codec::{Format, Legacy};
 use crate::context::{ApplyError, Context, Moment, TimerChange};
-use crate::feed::Feed;
+use crate::feed::{Feed, NewEvents};
 use crate::panics::catch;
 use crate::reply::{failure, outcome_in, refused};
 use crate::state::Note;
@@ -24,6 +24,7 @@ pub(crate) struct Executor<A> {
     pub(crate) app: A,
     pub(crate) timers: Timers,
     pub(crate) feed: Feed,
+    pub(crate) events: NewEvents,
     /// The entries whose commands are not executed.
     pub(crate) skipped: BTreeSet<u64>,
     /// How the commands of earlier clients are read.
@@ -52,10 +53,12 @@ impl<A: App> Executor<A> {
     pub(crate) fn new(app: A, timers: Timers, is_stored: bool) -> Self {
         let (feed, skipped, uncommitted) =
             (Feed::new(app.condition()), BTreeSet::new(), is_stored.then(Vec::new));
-        Self { app, timers, feed, skipped, legacy: Legacy::Later, uncommitted, failure: None, held: None }
+        let (events, legacy) = (NewEvents::default(), Legacy::Later);
+        Self { app, timers, feed, events, skipped, legacy, uncommitted, failure: None, held: None }
     }
 
     /// `is_earlier` says that a release up to 2078c7b4 may have written the command.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn read<'a>(
         &self,
         index: u64,
@@ -71,6 +74,7 @@ impl<A: App> Executor<A> {
 
     /// Executes a command, and fills the empty buffer with the outcome in the format `reply`. `cluster` is the format of new timers.
     /// Returns the reason of a refusal.
+    #[inline]
     pub(crate) fn run(
         &mut self,
         command: Command<'_, A>,
@@ -107,7 +111,8 @@ impl<A: App> Executor<A> {
         if let Some(uncommitted) = &mut self.uncommitted {
             uncommitted.push((moment, encoding, bytes.to_vec()));
         }
-        self.feed.push(index, (encoding.0, converted.as_deref().unwrap_or(bytes)), (reply, outcome));
+        let command = (encoding.0, converted.as_deref().unwrap_or(bytes));
+        self.events.push(&self.feed, index, command, (reply, outcome));
         Ok(None)
     }
 

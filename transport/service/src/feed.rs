@@ -4,8 +4,8 @@
 //!  batch:  through u64 │ change …        change:  index u64 │ format u8 │ len u32 │ command │ format u8 │ len u32 │ reply
 //! ```
 //!
-//! A watch may start in the past, so changes are kept even while nobody watches. Their commands and replies lie in one ring buffer. Adding
-//! one allocates nothing, and keeps no log entry alive, whose memory belongs to a whole frame.
+//! A watch may start in the past, so changes are kept even while nobody watches. Their commands and replies lie in one ring buffer. So they
+//! keep no log entry alive, whose memory belongs to a whole frame.
 
 use core::fmt;
 use core::future::poll_fn;
@@ -25,6 +25,8 @@ use crate::error::WatchError;
 const MAX_BYTES: usize = 4 << 20;
 /// A batch ends with the change that takes it beyond this many bytes.
 const BATCH_BYTES: usize = 1 << 20;
+/// New events move to the feed when they cost this much, while they are still in the processor's cache.
+const NEW_BYTES: usize = 16 << 10;
 /// What an event costs besides its bytes.
 const OVERHEAD: usize = 64;
 
@@ -63,7 +65,7 @@ struct Events {
 }
 
 /// An event without its bytes.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Head {
     index: u64,
     /// The offset of its command among all bytes that were ever added. The reply follows.
@@ -71,6 +73,43 @@ struct Head {
     /// The lengths of the command and the reply.
     lens: [u32; 2],
     formats: [Format; 2],
+}
+
+impl Head {
+    fn len(self) -> usize {
+        self.lens[0] as usize + self.lens[1] as usize
+    }
+}
+
+/// Events that gather while a batch is applied, so that they enter the feed under one lock.
+#[derive(Default, Debug)]
+pub(crate) struct NewEvents {
+    heads: Vec<Head>,
+    changes: Vec<u8>,
+}
+
+impl NewEvents {
+    /// Has room for this many short commands, up to a limit.
+    pub(crate) fn with_capacity(commands: usize) -> Self {
+        let count = commands.min(NEW_BYTES / 256);
+        Self { heads: Vec::with_capacity(count), changes: Vec::with_capacity(count * 256) }
+    }
+
+    /// Adds an event, and moves all to the feed once there are many.
+    pub(crate) fn push(&mut self, feed: &Feed, index: u64, command: (Format, &[u8]), reply: (Format, &[u8])) {
+        let len = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        let (start, lens) = (self.changes.len(), [len(command.1), len(reply.1)]);
+        self.heads.push(Head { index, start, lens, formats: [command.0, reply.0] });
+        self.changes.extend_from_slice(command.1);
+        self.changes.extend_from_slice(reply.1);
+        if self.cost() >= NEW_BYTES {
+            feed.append(self);
+        }
+    }
+
+    fn cost(&self) -> usize {
+        self.changes.len() + self.heads.len() * OVERHEAD
+    }
 }
 
 impl Feed {
@@ -94,7 +133,7 @@ impl Feed {
         let mut events = self.lock();
         if !core::mem::take(&mut events.was_watched) {
             events.limit = Some(bytes).filter(|bytes| *bytes > 0).or(events.limit);
-            while events.cost() > bytes && events.drop_oldest() {}
+            events.shrink(bytes);
             events.heads.shrink_to_fit();
             events.changes.shrink_to(bytes);
         }
@@ -175,21 +214,23 @@ impl Feed {
         Ok(batch.into())
     }
 
-    /// Adds an event. Readers learn of it with the next [`Self::advance`].
-    pub(crate) fn push(&self, index: u64, command: (Format, &[u8]), reply: (Format, &[u8])) {
+    /// Takes new events. Readers learn of them with the next [`Self::advance`].
+    pub(crate) fn append(&self, new: &mut NewEvents) {
         let mut events = self.lock();
-        let cost = command.1.len() + reply.1.len() + OVERHEAD;
-        while events.cost() + cost > events.limit.unwrap_or(MAX_BYTES) {
-            if !events.drop_oldest() {
-                events.missing = index;
-                return;
+        let limit = events.limit.unwrap_or(MAX_BYTES);
+        events.shrink(limit.saturating_sub(new.cost()));
+        let (mut heads, mut skipped) = (new.heads.as_slice(), 0);
+        while let Some((first, rest)) = heads.split_first() {
+            if new.changes.len() - skipped + heads.len() * OVERHEAD <= limit {
+                break;
             }
+            (heads, skipped, events.missing) = (rest, skipped + first.len(), first.index);
         }
-        let start = events.offset.wrapping_add(events.changes.len());
-        let lens = [command, reply].map(|(_, bytes)| u32::try_from(bytes.len()).unwrap_or(u32::MAX));
-        events.heads.push_back(Head { index, start, lens, formats: [command.0, reply.0] });
-        events.changes.extend(command.1);
-        events.changes.extend(reply.1);
+        let origin = events.offset.wrapping_add(events.changes.len()).wrapping_sub(skipped);
+        events.heads.extend(heads.iter().map(|it| Head { start: origin.wrapping_add(it.start), ..*it }));
+        events.changes.extend(new.changes.get(skipped..).unwrap_or_default());
+        new.heads.clear();
+        new.changes.clear();
     }
 
     /// The reply to the command in this entry, if that is the latest one.
@@ -293,17 +334,15 @@ impl Events {
         [(head.formats[0], next(head.lens[0])), (head.formats[1], next(head.lens[1]))]
     }
 
-    fn cost(&self) -> usize {
-        self.changes.len() + self.heads.len() * OVERHEAD
-    }
-
-    /// Returns whether there was an event.
-    fn drop_oldest(&mut self) -> bool {
-        let Some(Head { index, lens: [command, reply], .. }) = self.heads.pop_front() else { return false };
-        let len = command as usize + reply as usize;
-        self.changes.drain(..len);
-        (self.offset, self.missing) = (self.offset.wrapping_add(len), index);
-        true
+    /// Drops the oldest events until the others cost at most this much.
+    fn shrink(&mut self, cost: usize) {
+        let mut dropped = 0;
+        while self.changes.len() - dropped + self.heads.len() * OVERHEAD > cost {
+            let Some(oldest) = self.heads.pop_front() else { break };
+            (dropped, self.missing) = (dropped + oldest.len(), oldest.index);
+        }
+        self.changes.drain(..dropped);
+        self.offset = self.offset.wrapping_add(dropped);
     }
 }
 
@@ -339,7 +378,9 @@ mod tests {
 
     fn push(feed: &Feed, index: u64, len: usize) -> Event {
         let (command, reply) = (vec![index.to_le_bytes()[0]; len], index.to_string());
-        feed.push(index, (Format::Cbor, &command), (Format::Postcard, reply.as_bytes()));
+        let mut new = NewEvents::default();
+        new.push(feed, index, (Format::Cbor, &command), (Format::Postcard, reply.as_bytes()));
+        feed.append(&mut new);
         (index, (Format::Cbor, command.into()), (Format::Postcard, reply.into()))
     }
 
@@ -384,6 +425,20 @@ mod tests {
         feed.restart(7);
         let eighth = push(&feed, 8, 2);
         assert_eq!(next(&feed, 7), Poll::Ready(Ok(eighth)));
+    }
+
+    #[test]
+    fn of_a_batch_that_exceeds_the_limit_the_last_events_stay() {
+        let (feed, mut new) = (Feed::default(), NewEvents::default());
+        push(&feed, 1, 1);
+        feed.trim(2 * (OVERHEAD + 2));
+        for index in 2..=5 {
+            new.push(&feed, index.into(), (Format::Cbor, &[index]), (Format::Cbor, &[0]));
+        }
+        feed.append(&mut new);
+        assert_eq!(feed.batch(2), Err(WatchError::Missed(3)));
+        let (_, events) = read_batch(feed.batch(3).unwrap()).unwrap();
+        assert_eq!(Vec::from_iter(events.iter().map(|it| (it.0, it.1.1[0]))), [(4, 4), (5, 5)]);
     }
 
     impl Feed {

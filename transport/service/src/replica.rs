@@ -21,7 +21,7 @@ use crate::codec::{Format, Legacy, Limits, VERSION};
 use crate::database::{Database, owner_note, take_owner};
 use crate::executor::{Executor, unreadable};
 use crate::extension::{Extension, Hosted};
-use crate::feed::Feed;
+use crate::feed::{Feed, NewEvents};
 use crate::guard;
 use crate::query::Queries;
 use crate::reply::{Reply, fenced, read_outcome};
@@ -336,7 +336,9 @@ impl<A: App> Replica<A> {
         if let Some(why) = self.executor.feed.condition().reason() {
             return Err(StoreError::Stalled(why));
         }
+        self.executor.events = NewEvents::with_capacity(commands.len());
         let executed = self.execute_all(commands, replies, has_callers);
+        self.executor.feed.append(&mut core::mem::take(&mut self.executor.events));
         self.executor.feed.advance(self.last);
         self.publish_settings();
         // Commit the entries before the stall, so that a replica that waits for its upgrade keeps no transaction open.

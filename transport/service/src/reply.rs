@@ -86,6 +86,7 @@ pub(crate) fn outcome(format: Format, reply: &impl Serialize) -> Vec<u8> {
 }
 
 /// Like [`outcome`], in an empty buffer.
+#[inline]
 pub(crate) fn outcome_in(buffer: Vec<u8>, format: Format, reply: &impl Serialize) -> Vec<u8> {
     let unsent = |error| failure(&format!("the reply can't be encoded: {}", format.advise(&error)));
     format.encode(reply, Limits::MESSAGE, buffer).unwrap_or_else(unsent)

@@ -99,6 +99,7 @@ pub fn owned_request(owner: &str, request: &[u8]) -> Option<Bytes> {
 
 impl<'a> Request<'a> {
     /// Like [`decode`](Self::decode), for an entry of the log. The owner is empty unless there is one.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn decode_owned(payload: &'a [u8]) -> Result<(&'a [u8], Self), WireError> {
         let [OWNED, len, rest @ ..] = payload else { return Ok((&[], Self::decode(payload)?)) };
         let mut from = Fields(rest);
@@ -195,7 +196,23 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// Nearly all requests under load are of kind 8, so only that is inlined.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn decode(payload: &'a [u8]) -> Result<Self, WireError> {
+        let [8, rest @ ..] = payload else { return Self::decode_other(payload) };
+        let mut from = Fields(rest);
+        let (client, number, slot) = (from.u64()?, from.u64()?, u16::from_le_bytes(from.array()?));
+        let format = match from.array()? {
+            [0] => Format::Postcard,
+            [1] => Format::Cbor,
+            [value] => return Err(WireError::Undefined { field: "format", value: value.into() }),
+        };
+        let len = from.u32()?;
+        let fence = Some(from.bytes(len as usize)?).filter(|fence| !fence.is_empty());
+        Ok(Self::Call(Call { client, slot, number, fence, format, command: from.rest() }))
+    }
+
+    fn decode_other(payload: &'a [u8]) -> Result<Self, WireError> {
         let mut from = Fields(payload);
         let [kind] = from.array()?;
         let format = if kind < 4 { Format::Postcard } else { Format::Cbor };
@@ -211,17 +228,6 @@ impl<'a> Request<'a> {
                 Self::Check(digest(&mut from, (payload.len().saturating_sub(13) / 8).clamp(1, MAX_LAYOUTS))?)
             }
             7 => Self::Switch(u8::from_le_bytes(from.array()?)),
-            8 => {
-                let (client, number, slot) = (from.u64()?, from.u64()?, u16::from_le_bytes(from.array()?));
-                let format = match from.array()? {
-                    [0] => Format::Postcard,
-                    [1] => Format::Cbor,
-                    [value] => return Err(WireError::Undefined { field: "format", value: value.into() }),
-                };
-                let len = from.u32()?;
-                let fence = Some(from.bytes(len as usize)?).filter(|fence| !fence.is_empty());
-                Self::Call(Call { client, slot, number, fence, format, command: from.rest() })
-            }
             9 => Self::Extension(from.rest()),
             11 => Self::Stamp(Stamp {
                 after: LogIndex::new(from.u64()?),
@@ -241,6 +247,7 @@ impl<'a> Request<'a> {
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
+    #[inline]
     fn bytes(&mut self, needed: usize) -> Result<&'a [u8], WireError> {
         let truncated = WireError::Truncated { needed, have: self.0.len() };
         let (field, rest) = self.0.split_at_checked(needed).ok_or(truncated)?;
@@ -248,6 +255,7 @@ impl<'a> Fields<'a> {
         Ok(field)
     }
 
+    #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], WireError> {
         let truncated = WireError::Truncated { needed: N, have: self.0.len() };
         let (field, rest) = self.0.split_first_chunk().ok_or(truncated)?;
@@ -255,14 +263,17 @@ impl<'a> Fields<'a> {
         Ok(*field)
     }
 
+    #[inline]
     fn u32(&mut self) -> Result<u32, WireError> {
         self.array().map(u32::from_le_bytes)
     }
 
+    #[inline]
     fn u64(&mut self) -> Result<u64, WireError> {
         self.array().map(u64::from_le_bytes)
     }
 
+    #[inline]
     fn rest(&mut self) -> &'a [u8] {
         core::mem::take(&mut self.0)
     }

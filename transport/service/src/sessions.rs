@@ -8,6 +8,7 @@
 //! forgotten one, and its requests are rejected. All nodes forget the same sessions, because that depends only on the log.
 
 use core::fmt::Display;
+use core::ops::Deref;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,6 +26,9 @@ const MAX_BYTES: usize = 64 << 20;
 
 /// What a slot costs besides its reply. The first one of a session is free, as in format version 2.
 const SLOT_BYTES: usize = 48;
+
+/// The longest reply that is stored in its slot.
+const SHORT_BYTES: usize = 22;
 
 /// The table of sessions. Every operation takes logarithmic time, amortised.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -55,8 +59,40 @@ struct Slot {
     /// The key of its note: the client for the first slot, and otherwise the index of its first request. Zero if it was never used.
     key: u64,
     number: u64,
-    /// `None` if it was dropped for lack of space. A snapshot that is being written shares it.
-    reply: Option<Arc<[u8]>>,
+    /// `None` if it was dropped for lack of space.
+    reply: Option<StoredReply>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum StoredReply {
+    /// Inline and padded with zeros, because a pointer would cost a cache miss for each command.
+    Short(u8, [u8; SHORT_BYTES]),
+    /// A snapshot that is being written shares it.
+    Long(Arc<[u8]>),
+}
+
+impl StoredReply {
+    #[inline]
+    fn new(reply: &[u8]) -> Self {
+        let mut bytes = [0; SHORT_BYTES];
+        let Some((start, len)) = bytes.get_mut(..reply.len()).zip(u8::try_from(reply.len()).ok()) else {
+            return Self::Long(reply.into());
+        };
+        start.copy_from_slice(reply);
+        Self::Short(len, bytes)
+    }
+}
+
+impl Deref for StoredReply {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match self {
+            Self::Short(len, bytes) => bytes.get(..usize::from(*len)).unwrap_or_default(),
+            Self::Long(bytes) => bytes,
+        }
+    }
 }
 
 /// The note of a session and its first slot: the index of its last request, the number and the reply. The owner follows as it is.
@@ -67,7 +103,7 @@ type SlotNote = (u8, u64, u16, u64, Option<Vec<u8>>);
 impl Sessions {
     /// Opens a session. Its index is the client's id.
     pub(crate) fn open_for(&mut self, index: u64, owner: &[u8]) {
-        let first = Slot { key: index, number: 0, reply: Some(Arc::default()) };
+        let first = Slot { key: index, number: 0, reply: Some(StoredReply::new(&[])) };
         self.by_client.insert(index, Session { used: index, slots: vec![first], owner: owner.into() });
         self.by_use.insert(index, index);
         note_change(&mut self.changed, index, (index, 0));
@@ -75,6 +111,7 @@ impl Sessions {
     }
 
     /// Whether the session belongs to somebody else.
+    #[inline]
     pub(crate) fn is_foreign(&self, client: u64, owner: &[u8]) -> bool {
         // Not `!=`: with AVX-512, `memcmp` is slow on the dangling pointer of an empty slice, and most sessions have no owner.
         self.by_client.get(&client).is_some_and(|session| session.owner.iter().ne(owner))
@@ -82,6 +119,7 @@ impl Sessions {
 
     /// Executes a request, or finds the stored reply if it was already executed. Both fill the empty buffer `outcome`. After an error,
     /// the request doesn't count as executed.
+    #[inline]
     pub(crate) fn once<'a>(
         &mut self,
         index: u64,
@@ -205,10 +243,7 @@ impl Session {
         let Some(slot) = self.slots.get_mut(usize::from(slot)) else { return };
         *bytes = *bytes - slot.len() + reply.map_or(0, <[u8]>::len);
         (slot.key, slot.number) = (key, number);
-        match slot.reply.as_mut().and_then(Arc::get_mut).zip(reply) {
-            Some((old, new)) if old.len() == new.len() => old.copy_from_slice(new),
-            _ => slot.reply = reply.map(Arc::from),
-        }
+        slot.reply = reply.map(StoredReply::new);
     }
 
     fn bytes(&self) -> usize {

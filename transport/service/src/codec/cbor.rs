@@ -16,6 +16,7 @@ mod tags;
 mod unread;
 mod write;
 
+use minicbor::Decoder;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -42,6 +43,7 @@ pub(super) fn encode(value: &impl Serialize, limits: Limits) -> Result<Vec<u8>, 
     append(value, limits, Vec::with_capacity(FIRST_CAPACITY))
 }
 
+#[inline]
 pub(super) fn append(value: &impl Serialize, limits: Limits, out: Vec<u8>) -> Result<Vec<u8>, CodecError> {
     write::write(value, Encoded::plain(out), limits.depth).map(|encoded| encoded.bytes)
 }
@@ -55,7 +57,9 @@ pub(super) fn send<T: Serialize + DeserializeOwned>(
     const DEPTH: usize = Limits::STATE.depth;
     let subject = pieces::Subject {
         encode: &|out| write::write(state, out, DEPTH),
-        decodes: |window| read::read_from::<T>(window, DEPTH, Origin::Unknown, None).is_ok(),
+        decodes: |window| {
+            read::read_from::<T>(window, DEPTH, Origin::Unknown, None, &mut Doubts::default()).is_ok()
+        },
         recode: |piece| {
             let (value, doubts) = read::read::<T>(piece, DEPTH, Origin::Unknown, None)?;
             Ok((append(&value, Limits::STATE, Vec::with_capacity(piece.len()))?, doubts))
@@ -78,33 +82,52 @@ pub(super) fn summarize(value: &impl Serialize, limits: Limits) -> Result<Option
 }
 
 /// Fails if `T` would lose a stored field, variant or element, or round a number.
+#[cfg_attr(not(debug_assertions), inline(always))]
 pub(super) fn decode<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     limits: Limits,
     origin: Origin,
 ) -> Result<T, CodecError> {
-    decode_with(bytes, limits, origin, true).map(|(value, _)| value)
+    decode_with(bytes, limits, origin, true, &mut Vec::new())
 }
 
-/// Like [`decode`], and also returns the fields that `T` writes under another name than it reads. Without `finds_renames`, `T` ignores those.
+/// Like [`decode`], and also lists the fields that `T` writes under another name than it reads. Without `finds_renames`, `T` ignores those.
+#[inline]
 pub(super) fn decode_with<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     limits: Limits,
     origin: Origin,
     finds_renames: bool,
-) -> Result<(T, Vec<RenamedField>), CodecError> {
-    let first = match read::read::<T>(bytes, limits.depth, origin, None) {
-        Ok((value, doubts)) if doubts.is_none() || encodes_to(&value, bytes, limits)? => {
-            return Ok((value, Vec::new()));
-        }
-        Ok((value, doubts)) => Ok((encode_marked(&value, limits)?, doubts)),
+    renamed: &mut Vec<RenamedField>,
+) -> Result<T, CodecError> {
+    let mut doubts = Doubts::default();
+    let first = read::read_from(Decoder::new(bytes), limits.depth, origin, None, &mut doubts);
+    if first.is_ok() && doubts.is_none() {
+        return first;
+    }
+    settle_doubts((first, doubts), bytes, (limits, origin, finds_renames), renamed)
+}
+
+/// The rest of [`decode_with`], which most types never need.
+#[inline(never)]
+fn settle_doubts<T: Serialize + DeserializeOwned>(
+    (first, doubts): (Result<T, CodecError>, Doubts),
+    bytes: &[u8],
+    (limits, origin, finds_renames): (Limits, Origin, bool),
+    renamed: &mut Vec<RenamedField>,
+) -> Result<T, CodecError> {
+    let first = match first {
+        Ok(value) if encodes_to(&value, bytes, limits)? => return Ok(value),
+        Ok(value) => Ok((encode_marked(&value, limits)?, doubts)),
         Err(error) => Err(error),
     };
     let renames = examine(bytes, origin, finds_renames, first, &|bytes, renames| {
         let (value, doubts) = read::read::<T>(bytes, limits.depth, origin, renames)?;
         Ok((encode_marked(&value, limits)?, doubts))
     })?;
-    read::read(bytes, limits.depth, origin, renames.as_ref()).map(|(value, doubts)| (value, doubts.renamed))
+    let (value, doubts) = read::read(bytes, limits.depth, origin, renames.as_ref())?;
+    *renamed = doubts.renamed;
+    Ok(value)
 }
 
 /// Encodes a command so that every release reads the same value from it, and returns that value too.
@@ -114,7 +137,8 @@ pub(super) fn encode_command<T: Serialize + DeserializeOwned>(
     command: &T,
 ) -> Result<(Vec<u8>, T), CodecError> {
     let bytes = encode(command, Limits::MESSAGE)?;
-    let (value, renamed) = decode_with(&bytes, Limits::MESSAGE, Origin::SameTypes, true)?;
+    let mut renamed = Vec::new();
+    let value = decode_with(&bytes, Limits::MESSAGE, Origin::SameTypes, true, &mut renamed)?;
     if renamed.is_empty() || read::read::<T>(&bytes, Limits::MESSAGE.depth, Origin::Unknown, None).is_err() {
         return Ok((bytes, value));
     }
@@ -127,7 +151,8 @@ pub(super) fn stream<T: Serialize + DeserializeOwned>(
     prefix: &[u8],
     limits: Limits,
 ) -> Option<T> {
-    let (value, doubts) = read::read_from::<T>(&mut *window, limits.depth, Origin::Unknown, None).ok()?;
+    let mut doubts = Doubts::default();
+    let value = read::read_from::<T>(&mut *window, limits.depth, Origin::Unknown, None, &mut doubts).ok()?;
     if doubts.is_none() {
         return Some(value);
     }

@@ -34,8 +34,11 @@ pub(super) fn decode_command<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     legacy: Legacy,
 ) -> Result<(T, Option<Vec<u8>>), CodecError> {
-    let decode =
-        |origin, finds_renames| cbor::decode_with::<T>(bytes, Limits::MESSAGE, origin, finds_renames);
+    let decode = |origin, finds_renames| {
+        let mut renamed = Vec::new();
+        let value = cbor::decode_with::<T>(bytes, Limits::MESSAGE, origin, finds_renames, &mut renamed)?;
+        Ok::<_, CodecError>((value, renamed))
+    };
     let ignoring_renames = || decode(Origin::EarlierRelease, false).map(|(value, _)| value);
     let checked = decode(Origin::Unknown, true);
     let is_exact = checked.is_ok();

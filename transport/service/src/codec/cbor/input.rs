@@ -90,7 +90,7 @@ impl<'de> Input<'de> for Decoder<'de> {
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn known_name(&mut self, names: Names) -> Option<&'static str> {
         let (text, len) = peek_string(unread(self), TEXT)?;
-        let name = names.iter().find(|name| name.as_bytes() == text)?;
+        let name = names.iter().find(|name| is_same_name(name.as_bytes(), text))?;
         self.set_position(self.position() + len);
         Some(name)
     }
@@ -99,6 +99,7 @@ impl<'de> Input<'de> for Decoder<'de> {
         visitor.visit_borrowed_str(self.str()?)
     }
 
+    #[inline]
     fn visit_bytes<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
         visitor.visit_borrowed_bytes(borrow_bytes(self)?)
     }
@@ -142,6 +143,23 @@ fn borrow_bytes<'de>(input: &mut Decoder<'de>) -> Read<&'de [u8]> {
     Ok(content)
 }
 
+/// Compares a name of typical length as two words that may overlap, which is faster than a call of `memcmp`.
+#[cfg_attr(not(debug_assertions), inline(always))]
+fn is_same_name(name: &[u8], text: &[u8]) -> bool {
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn ends_match<const N: usize>(name: &[u8], text: &[u8]) -> bool {
+        name.first_chunk::<N>() == text.first_chunk() && name.last_chunk::<N>() == text.last_chunk()
+    }
+
+    match name.len() {
+        len if len != text.len() => false,
+        2..4 => ends_match::<2>(name, text),
+        4..8 => ends_match::<4>(name, text),
+        8..=16 => ends_match::<8>(name, text),
+        _ => name == text,
+    }
+}
+
 #[inline(never)]
 fn uncommon_head(input: &mut Decoder<'_>) -> Read<Head> {
     input.next(Head::read)
@@ -170,7 +188,7 @@ impl<'de> Input<'de> for &mut Window {
 
     fn known_name(&mut self, names: Names) -> Option<&'static str> {
         let (text, len) = peek_string(self.ahead(SCALAR_BYTES), TEXT)?;
-        let name = names.iter().find(|name| name.as_bytes() == text)?;
+        let name = names.iter().find(|name| is_same_name(name.as_bytes(), text))?;
         self.take(len).map(|_| *name)
     }
 

@@ -67,21 +67,25 @@ pub(super) fn read<T: DeserializeOwned>(
     origin: Origin,
     renames: Option<&Renames<'_>>,
 ) -> Read<(T, Doubts)> {
-    read_from(Decoder::new(bytes), max_depth, origin, renames)
+    let mut doubts = Doubts::default();
+    let value = read_from(Decoder::new(bytes), max_depth, origin, renames, &mut doubts)?;
+    Ok((value, doubts))
 }
 
+#[inline]
 pub(super) fn read_from<'de, T: DeserializeOwned>(
     input: impl Input<'de>,
     max_depth: usize,
     origin: Origin,
     renames: Option<&'de Renames<'de>>,
-) -> Read<(T, Doubts)> {
-    let (doubts, fields) = Default::default();
+    doubts: &'de mut Doubts,
+) -> Read<T> {
+    let fields = Expected::default();
     let mut reader = Reader { input, depth: 0, max_depth, origin, doubts, fields, renames };
     reader.input.expect(0, type_name::<T>());
     let value = T::deserialize(&mut reader)?;
     match reader.input.remaining() {
-        0 => Ok((value, reader.doubts)),
+        0 => Ok(value),
         count => Err(CodecError::left_over(count)),
     }
 }
@@ -91,7 +95,7 @@ struct Reader<'de, I> {
     depth: usize,
     max_depth: usize,
     origin: Origin,
-    doubts: Doubts,
+    doubts: &'de mut Doubts,
     /// The struct that the next identifier probably names a field of.
     fields: Expected,
     renames: Option<&'de Renames<'de>>,
@@ -99,6 +103,7 @@ struct Reader<'de, I> {
 
 impl<'de, I: Input<'de>> Reader<'de, I> {
     /// Reads the next item, whatever it is. The visitor refuses what it doesn't expect.
+    #[inline]
     fn item<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
         self.input.visit(self.depth, (type_name::<V>(), type_name::<V::Value>()));
         match self.input.head()? {
@@ -117,6 +122,7 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
         }
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn items(&mut self, left: Option<u64>) -> Items<'_, 'de, I> {
         Items { left, fields: take(&mut self.fields), reader: self }
     }
@@ -142,11 +148,13 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
         SeqDeserializer::new(self.input.byte_string()?.iter().copied()).deserialize_any(visitor)
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn child<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value> {
         self.input.expect(self.depth + 1, type_name::<S::Value>());
         self.nested(|reader| seed.deserialize(reader))
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Read<T>) -> Read<T> {
         if self.depth == self.max_depth {
             return Err(CodecError::too_deep(self.max_depth));
@@ -158,6 +166,7 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
     }
 
     /// The type of the next item. This is called several times per item, so common types are told from the initial byte (RFC 8949, appendix B).
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn datatype(&mut self) -> Read<Type> {
         match self.input.initial_byte() {
             Some(0x00..=0x1b) => Ok(Type::U64),
@@ -203,25 +212,35 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
     }
 
     /// Consumes the head of a variant.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn variant(&mut self, expected: Expected) -> Read<Variant<'_, 'de, I>> {
         let has_data = self.datatype()? != Type::String;
         if has_data && !matches!(self.input.head()?, Head::Map(Some(1))) {
             return Err(CodecError::new("expected the name of a variant, or a map with one entry"));
         }
-        let (name, is_known) = match self.input.known_name(expected.names) {
-            Some(name) => (name.into(), true),
-            None => {
-                let name = self.input.variant_name()?;
-                let is_known = expected.names.contains(&&*name);
-                (name, is_known)
-            }
-        };
+        match self.input.known_name(expected.names) {
+            Some(name) => Ok(Variant {
+                reader: self,
+                owner: expected.owner,
+                name: name.into(),
+                renamed: None,
+                has_data,
+            }),
+            None => self.other_variant(expected, has_data),
+        }
+    }
+
+    #[cold]
+    fn other_variant(&mut self, expected: Expected, has_data: bool) -> Read<Variant<'_, 'de, I>> {
+        let name = self.input.variant_name()?;
+        let is_known = expected.names.contains(&&*name);
         self.doubts.has_unknown_variant |= !is_known;
         let renamed = self.renames.filter(|_| !is_known).and_then(|renames| renames.resolve(expected, &name));
         Ok(Variant { reader: self, owner: expected.owner, name, renamed, has_data })
     }
 
     /// Consumes the tag of the next item, if it has this one.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn skip_tag(&mut self, tag: u64) -> Read<()> {
         if self.datatype()? == Type::Tag && self.input.peek(|input| input.tag())?.as_u64() == tag {
             self.input.head()?;
@@ -230,6 +249,7 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
     }
 
     /// Consumes the null or the tag of an `Option`. Returns whether a value follows.
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn option(&mut self) -> Read<bool> {
         match self.datatype()? {
             Type::Null => self.input.next(|input| input.null()).map(|()| false),
@@ -295,6 +315,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
         self.item(visitor)
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         owner: &'static str,
@@ -305,6 +326,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
         self.item(visitor)
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
         // A struct with a flattened field doesn't say which fields it has, and buffers the unknown ones.
         self.doubts.may_have_buffered_fields |= self.fields.names.is_empty();
@@ -349,15 +371,18 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
     }
 
     /// Also accepts a packed sequence. Some types write a `Vec<u8>` and ask for bytes.
+    #[inline]
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
         self.skip_tag(tags::U8_ARRAY)?;
         self.item(visitor)
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
         self.deserialize_bytes(visitor)
     }
 
+    #[inline]
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
         if self.option()? { self.nested(|reader| visitor.visit_some(reader)) } else { visitor.visit_none() }
     }
@@ -374,6 +399,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
         self.nested(|reader| visitor.visit_newtype_struct(reader))
     }
 
+    #[inline]
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         owner: &'static str,
@@ -397,6 +423,7 @@ struct Items<'a, 'de, I> {
 }
 
 impl<'de, I: Input<'de>> Items<'_, 'de, I> {
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn next<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
         if !has_next(&mut self.reader.input, &mut self.left)? {
             return Ok(None);
@@ -411,6 +438,7 @@ impl<'de, I: Input<'de>> Items<'_, 'de, I> {
             .map(|left| left.min(self.reader.input.remaining()))
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn finish(mut self) -> Read<()> {
         if has_next(&mut self.reader.input, &mut self.left)? {
             return Err(CodecError::new("a stored tuple or map has more items than its type"));
@@ -422,6 +450,7 @@ impl<'de, I: Input<'de>> Items<'_, 'de, I> {
 impl<'de, I: Input<'de>> de::SeqAccess<'de> for Items<'_, 'de, I> {
     type Error = CodecError;
 
+    #[inline]
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
         self.next(seed)
     }
@@ -434,6 +463,7 @@ impl<'de, I: Input<'de>> de::SeqAccess<'de> for Items<'_, 'de, I> {
 impl<'de, I: Input<'de>> de::MapAccess<'de> for Items<'_, 'de, I> {
     type Error = CodecError;
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<Option<S::Value>> {
         // Strings and primitives (type names without a path) are distinct keys if their bytes differ. Other keys may compare equal and be merged.
         if self.fields.names.is_empty()
@@ -449,6 +479,7 @@ impl<'de, I: Input<'de>> de::MapAccess<'de> for Items<'_, 'de, I> {
         key
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value> {
         self.reader.child(seed)
     }
@@ -468,6 +499,7 @@ struct Variant<'a, 'de, I> {
 }
 
 impl<'a, 'de, I> Variant<'a, 'de, I> {
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn data(self) -> Read<&'a mut Reader<'de, I>> {
         if !self.has_data {
             return Err(CodecError::new(format_args!("the variant `{}` is stored without data", self.name)));
@@ -480,6 +512,7 @@ impl<'de, I: Input<'de>> de::EnumAccess<'de> for Variant<'_, 'de, I> {
     type Error = CodecError;
     type Variant = Self;
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Read<(S::Value, Self)> {
         let variant = match (self.renamed, &self.name) {
             (Some(index), _) => seed.deserialize(U64Deserializer::new(index as u64)),
@@ -493,6 +526,7 @@ impl<'de, I: Input<'de>> de::EnumAccess<'de> for Variant<'_, 'de, I> {
 impl<'de, I: Input<'de>> de::VariantAccess<'de> for Variant<'_, 'de, I> {
     type Error = CodecError;
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn unit_variant(self) -> Read<()> {
         if self.has_data {
             return Err(CodecError::new(format_args!(
@@ -511,6 +545,7 @@ impl<'de, I: Input<'de>> de::VariantAccess<'de> for Variant<'_, 'de, I> {
         self.data()?.item(visitor)
     }
 
+    #[inline]
     fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Read<V::Value> {
         if !self.has_data {
             // The variant was stored as a unit variant and has gained fields since, so read it from an empty map.

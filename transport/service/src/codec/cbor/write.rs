@@ -13,6 +13,7 @@ use crate::codec::trail::is_cow_map;
 
 type Done = Result<(), CodecError>;
 
+#[cfg_attr(not(debug_assertions), inline(always))]
 pub(super) fn write<T: Serialize, W: Output>(value: &T, out: W, max_depth: usize) -> Result<W, CodecError> {
     let (out, current) = (Encoder::new(out), type_name::<T>());
     let mut writer = Writer { out, current, depth: 0, max_depth, somes: 0, is_packed: false };
@@ -53,12 +54,14 @@ impl<W: Output> Writer<W> {
         Ok(())
     }
 
+    #[inline]
     fn mark(&mut self, role: Role) -> &mut Self {
         self.out.writer_mut().mark(ItemType { role, type_name: self.current });
         self
     }
 
     /// Begins the map from the name of a variant to its data.
+    #[inline]
     fn variant(&mut self, owner: &'static str, index: u32, name: &str) -> Result<&mut Self, CodecError> {
         self.mark(Role::Variant { owner, index }).item().map(1)?.str(name)?;
         Ok(self)
@@ -87,6 +90,7 @@ impl<W: Output> Writer<W> {
         Ok(true)
     }
 
+    #[inline]
     fn array(&mut self, len: Option<usize>) -> Result<Items<'_, W>, CodecError> {
         match len {
             Some(len) => self.item().array(len as u64)?,
@@ -95,6 +99,7 @@ impl<W: Output> Writer<W> {
         Ok(Items { writer: self, announced: len, written: 0 })
     }
 
+    #[inline]
     fn map(&mut self, len: Option<usize>) -> Result<Items<'_, W>, CodecError> {
         match len {
             Some(len) => self.item().map(len as u64)?,
@@ -289,11 +294,13 @@ impl<W: Output> Items<'_, W> {
         self.writer.nested(value)
     }
 
+    #[inline]
     fn field<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Done {
         self.writer.out.str(name)?;
         self.item(value)
     }
 
+    #[inline]
     fn finish(self) -> Done {
         match self.announced {
             None => Ok(self.writer.out.end().map(drop)?),
