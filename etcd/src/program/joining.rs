@@ -37,8 +37,12 @@ pub(crate) async fn start(
     let is_new = !has_data(directory);
     // After a failed restore, the operator may have moved the old data back.
     let note = restored.read()?.filter(|it| is_new || !it.is_empty());
-    let failed =
-        || format!("a restore into {} has failed; repeat it, or empty the directory", directory.display());
+    let failed = || {
+        format!(
+            "a restore into {} has failed; repeat it, or empty the directory, after moving your own files away",
+            directory.display()
+        )
+    };
     let restore = note.as_ref().map(|it| it.split_once(' ').with_context(failed)).transpose()?;
     let seeds = match restore {
         Some((_, peers)) => Some(vec![peers.to_owned()]),

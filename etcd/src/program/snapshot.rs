@@ -67,8 +67,9 @@ pub(crate) struct ClientFlags {
 pub(crate) fn reserve(directory: &Path) -> anyhow::Result<bool> {
     let mut names = directory.read_dir().into_iter().flatten().flatten().map(|it| it.file_name());
     let is_empty = names.all(|it| it == RESTORED || it == "lost+found");
-    if !has_data(directory) {
-        Marker::new(directory, RESTORED).write("")?;
+    let marker = Marker::new(directory, RESTORED);
+    if is_empty || (!has_data(directory) && marker.read()?.is_none()) {
+        marker.write("")?;
     }
     Ok(is_empty)
 }

@@ -57,7 +57,8 @@ pub enum StartError {
     LogLost,
     /// A restore into this data directory has failed or was interrupted, or a recovery has found it empty. Nothing was changed.
     #[error(
-        "a restore or recovery in the data directory has failed or was interrupted; repeat it, or empty the directory"
+        "a restore or recovery in the data directory has failed or was interrupted; repeat it, or empty the directory; if it has your \
+         own files, move them away first, or delete only `synod-restore-failed` to start without the restore"
     )]
     RestoreUnfinished,
     /// The log contains something that this version can't continue from.

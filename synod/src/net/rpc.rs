@@ -19,7 +19,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
-use synod_service::internal::{Batch, Batcher, ClientSession as Session, NewCall, Ticket};
+use synod_service::internal::{Batch, Batcher, ClientSession as Session, NewCall, Ticket, Withdrawals};
 use synod_service::{Answer, Ask, Cluster, WatchError};
 use synod_tcp::Role;
 use synod_transport::time::Instant;
@@ -195,8 +195,9 @@ impl Cluster for Application {
 async fn send_batch(batch: Batch, rpc: Arc<dyn Rpc>, origin: tokio::time::Instant) {
     // A call that is redirected finds the leader alone.
     let convert = |(at, it): (usize, Response)| (at, it.target().is_none().then(|| answer(it)));
-    let send = |requests: &[Bytes]| {
-        let responses = rpc.call_all(Calls { requests, ..Calls::default() })?;
+    let send = |requests: &[Bytes], withdrawals: &Withdrawals| {
+        let responses =
+            rpc.call_all(Calls { requests, withdrawals: Some(withdrawals), ..Calls::default() })?;
         Some(responses.map(move |some| some.into_iter().map(convert).collect()).boxed())
     };
     let sleep_until =

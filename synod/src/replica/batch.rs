@@ -5,6 +5,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use synod_node::internal::{self, propose_all};
+use synod_service::internal::Withdrawals;
 
 use super::requests::{Serve, owned};
 use crate::net::rpc::{Answered, Calls, Response};
@@ -12,6 +13,7 @@ use crate::net::rpc::{Answered, Calls, Response};
 pub(crate) struct ProposedBatch {
     refused: Answered,
     proposals: internal::Calls,
+    withdrawals: Option<Withdrawals>,
 }
 
 impl ProposedBatch {
@@ -32,10 +34,15 @@ impl ProposedBatch {
                 Err(refusal) => refused.push((at, refusal)),
             }
         }
-        Self { refused, proposals: propose_all(replica.handle(), &accepted) }
+        Self {
+            refused,
+            proposals: propose_all(replica.handle(), &accepted),
+            withdrawals: calls.withdrawals.cloned(),
+        }
     }
 
     pub(crate) fn poll_next(&mut self, cx: &Context<'_>, replica: &impl Serve) -> Poll<Option<Answered>> {
+        self.withdrawals.iter().flat_map(Withdrawals::take).for_each(|at| self.proposals.withdraw(at));
         if !self.refused.is_empty() {
             return Poll::Ready(Some(std::mem::take(&mut self.refused)));
         }

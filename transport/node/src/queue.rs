@@ -266,6 +266,14 @@ impl Drop for Call<'_> {
 }
 
 impl Calls {
+    /// Gives up one proposal, which then gets no outcome.
+    pub fn withdraw(&mut self, number: usize) {
+        if let Some(found) = self.open.iter().position(|it| it.0 == number) {
+            let left = lock(&self.table).abandon(self.open.remove(found).1);
+            drop(left);
+        }
+    }
+
     /// Returns the outcomes that have become known, or `None` after the last one.
     pub fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<Vec<(usize, Outcome)>>> {
         let mut outcomes =

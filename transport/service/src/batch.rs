@@ -56,6 +56,17 @@ pub struct Ticket {
     place: Option<usize>,
 }
 
+/// Tells whoever still has a batch's requests in a queue which of them to withdraw. The [`Answers`] are polled after each change.
+#[derive(Clone, Debug)]
+pub struct Withdrawals(Weak<Mutex<State>>);
+
+impl Withdrawals {
+    /// The positions of the requests that were cancelled or have timed out since the last call.
+    pub fn take(&self) -> Vec<usize> {
+        self.0.upgrade().map(|state| take(&mut lock(&state).withdrawn)).unwrap_or_default()
+    }
+}
+
 #[derive(Debug, Default)]
 struct State {
     /// The requests, until they move to `sealed`.
@@ -64,12 +75,15 @@ struct State {
     places: Vec<Place>,
     /// Invariant: how many places are `Waiting`.
     waiting: usize,
+    withdrawn: Vec<usize>,
     task: Option<Waker>,
 }
 
 #[derive(Debug)]
 struct Place {
     request: Range<usize>,
+    /// Among the requests that were sent.
+    position: Option<usize>,
     deadline: Instant,
     stage: Stage,
 }
@@ -108,21 +122,24 @@ impl Batch {
     /// Sends the requests, and delivers their answers until no caller waits. If `send` returns `None`, each caller sends its own request.
     pub async fn run<'a>(
         mut self,
-        send: impl FnOnce(&[Bytes]) -> Option<Answers<'a>>,
+        send: impl FnOnce(&[Bytes], &Withdrawals) -> Option<Answers<'a>>,
         sleep_until: impl Fn(Instant) -> BoxFuture<'a, ()>,
     ) {
         yield_once().await;
-        let Some(mut answers) = send(&self.seal()) else { return self.sent.clear() };
+        let withdrawals = Withdrawals(Arc::downgrade(&self.state));
+        let Some(mut answers) = send(&self.seal(), &withdrawals) else { return self.sent.clear() };
         let mut timer = None;
         poll_fn(|cx| {
+            lock(&self.state).task = Some(cx.waker().clone());
             while let Poll::Ready(next) = answers.as_mut().poll_next(cx) {
                 let Some(next) = next else { return Poll::Ready(()) };
                 self.deliver(next);
             }
-            while let Some(earliest) = self.earliest_deadline(cx) {
+            while let Some(earliest) = self.earliest_deadline() {
                 let (due, sleep) = timer.get_or_insert_with(|| (earliest, sleep_until(earliest)));
                 core::task::ready!(sleep.as_mut().poll(cx));
                 self.expire(*due);
+                cx.waker().wake_by_ref();
                 timer = None;
             }
             Poll::Ready(())
@@ -135,8 +152,9 @@ impl Batch {
         let mut state = lock(&self.state);
         let (buffer, mut requests) = (state.seal().clone(), Vec::with_capacity(state.waiting));
         self.sent.reserve(state.waiting);
-        for (at, place) in state.places.iter().enumerate() {
+        for (at, place) in state.places.iter_mut().enumerate() {
             if place.is_waiting() {
+                place.position = Some(self.sent.len());
                 self.sent.push(at);
                 requests.push(buffer.slice(place.request.clone()));
             }
@@ -148,10 +166,8 @@ impl Batch {
         self.end(answers.into_iter().filter_map(|(at, answer)| Some((self.sent.get(at).copied()?, answer))));
     }
 
-    /// The last caller that leaves wakes the task.
-    fn earliest_deadline(&self, cx: &Context<'_>) -> Option<Instant> {
-        let mut state = lock(&self.state);
-        state.task = Some(cx.waker().clone());
+    fn earliest_deadline(&self) -> Option<Instant> {
+        let state = lock(&self.state);
         state.places.iter().filter(|it| it.is_waiting()).map(|it| it.deadline).min()
     }
 
@@ -212,7 +228,7 @@ impl Drop for Ticket {
         let Some(at) = self.place else { return };
         let mut state = lock(&self.state);
         let _own = state.end(at, Stage::Left);
-        let task = if state.waiting == 0 { state.task.take() } else { None };
+        let task = state.task.take();
         drop(state);
         task.into_iter().for_each(Waker::wake);
     }
@@ -227,7 +243,12 @@ impl State {
         }
         call.request.append_to(&mut self.buffer);
         let request = start..self.buffer.len();
-        self.places.push(Place { request, deadline: call.deadline, stage: Stage::Waiting(None) });
+        self.places.push(Place {
+            request,
+            position: None,
+            deadline: call.deadline,
+            stage: Stage::Waiting(None),
+        });
         self.waiting += 1;
         Some(at)
     }
@@ -241,6 +262,9 @@ impl State {
         let place = self.places.get_mut(at)?;
         let Stage::Waiting(caller) = &mut place.stage else { return None };
         let caller = caller.take();
+        if matches!(stage, Stage::Left | Stage::Ended(Some(Answer::InDoubt(_)))) {
+            self.withdrawn.extend(place.position);
+        }
         place.stage = stage;
         self.waiting -= 1;
         caller

@@ -81,14 +81,21 @@ impl ClientSession {
         abandoned: &'a Abandoned,
         deadline: Instant,
     ) -> Result<Turn<'a>, CallError> {
-        let permit = self.acquire(&self.in_flight, deadline).await?;
-        let mut turn = Turn { reserved: None, abandoned, permits: [Some(permit), None] };
-        turn.reserved =
-            abandoned.lock().unwrap_or_else(PoisonError::into_inner).take().or_else(|| self.slots.reserve());
-        if turn.reserved.is_none() || self.slots.format() == Some(Format::Postcard) {
+        let mut turn = Turn { reserved: None, abandoned, permits: [None, None] };
+        if !self.try_turn(&mut turn) {
             self.find_session_boxed(&mut turn, deadline).await?;
         }
         Ok(turn)
+    }
+
+    /// Takes what is available at once, and returns whether that is all.
+    fn try_turn<'a>(&'a self, turn: &mut Turn<'a>) -> bool {
+        turn.permits[0] = turn.permits[0].take().or_else(|| self.in_flight.try_acquire().ok());
+        if turn.permits[0].is_some() {
+            let abandoned = turn.abandoned.lock().unwrap_or_else(PoisonError::into_inner).take();
+            turn.reserved = abandoned.or_else(|| self.slots.reserve());
+        }
+        turn.reserved.is_some() && self.slots.format() != Some(Format::Postcard)
     }
 
     /// Boxes `find_session`. That keeps the caller's future small, and the code is compiled in this crate instead of in every program.
@@ -101,6 +108,10 @@ impl ClientSession {
     }
 
     async fn find_session<'a>(&'a self, turn: &mut Turn<'a>, deadline: Instant) -> Result<(), CallError> {
+        if turn.permits[0].is_none() {
+            turn.permits[0] = Some(self.acquire(&self.in_flight, deadline).await?);
+            self.try_turn(turn);
+        }
         if turn.reserved.is_none() && self.slots.format() != Some(Format::Postcard) {
             let _first = self.lock_opening(deadline).await?;
             turn.reserved = self.slots.reserve();
@@ -169,6 +180,10 @@ impl ClientSession {
             Ok(reply) => (reply, false),
             Err(unfinished) => self.call_alone(unfinished, deadline).await?,
         };
+        self.finish(turn, reply, in_doubt)
+    }
+
+    fn finish(&self, turn: &mut Turn<'_>, reply: Bytes, in_doubt: bool) -> Result<Option<Bytes>, CallError> {
         let reply = self.read_reply(reply)?;
         let reserved = turn.reserved.take().ok_or_else(no_session)?;
         match reply {

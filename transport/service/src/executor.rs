@@ -67,8 +67,10 @@ impl<A: App> Executor<A> {
         is_earlier: bool,
     ) -> Result<Command<'a, A>, StoreError> {
         let legacy = is_earlier.then_some(self.legacy);
-        let decode = || format.decode_entry(bytes, legacy).map_err(|error| unreadable(index, &error));
-        let decoded = (!self.skipped.contains(&index)).then(decode).transpose()?;
+        let decoded = match self.skipped.contains(&index) {
+            true => None,
+            false => Some(format.decode_entry(bytes, legacy).map_err(|error| unreadable(index, &error))?),
+        };
         Ok(Command { index, encoding: (format, legacy), bytes, decoded })
     }
 

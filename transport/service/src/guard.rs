@@ -35,7 +35,7 @@ pub fn is_unmet(reply: &[u8]) -> bool {
 }
 
 /// The condition of an entry, if it has one, and its request. A truncated entry stays as it is, and is no valid request.
-#[inline]
+#[cfg_attr(not(debug_assertions), inline)]
 pub(crate) fn split(payload: &[u8]) -> (Option<&[u8]>, &[u8]) {
     let [GUARDED, len, rest @ ..] = payload else { return (None, payload) };
     rest.split_at_checked((*len).into())

@@ -55,7 +55,7 @@ pub use watch::{Change, Watch};
 /// For the crate `synod` only. It may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::batch::{Answers, Batch, Batcher, NewCall, Ticket};
+    pub use crate::batch::{Answers, Batch, Batcher, NewCall, Ticket, Withdrawals};
     pub use crate::cluster::Backoff;
     pub use crate::codec::{Legacy, stream_own};
     pub use crate::compat::{DISK_FULL, read_refusal};

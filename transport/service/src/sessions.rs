@@ -86,7 +86,7 @@ impl StoredReply {
 impl Deref for StoredReply {
     type Target = [u8];
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     fn deref(&self) -> &[u8] {
         match self {
             Self::Short(len, bytes) => bytes.get(..usize::from(*len)).unwrap_or_default(),
@@ -111,7 +111,7 @@ impl Sessions {
     }
 
     /// Whether the session belongs to somebody else.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     pub(crate) fn is_foreign(&self, client: u64, owner: &[u8]) -> bool {
         // Not `!=`: with AVX-512, `memcmp` is slow on the dangling pointer of an empty slice, and most sessions have no owner.
         self.by_client.get(&client).is_some_and(|session| session.owner.iter().ne(owner))

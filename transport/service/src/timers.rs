@@ -92,7 +92,7 @@ impl Timers {
         (Duration::from_nanos(self.stored.clock.wall), is_reset)
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     pub(crate) fn moment(&self, index: u64, format: Format) -> Moment {
         let Clock { wall, last_id, .. } = self.stored.clock;
         Moment { index, wall: Duration::from_nanos(wall), next_timer: last_id + 1, format }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_core::Stream;
 use futures_core::future::BoxFuture;
-use synod_service::internal::{Answers, Batcher, NewCall, Ticket};
+use synod_service::internal::{Answers, Batcher, NewCall, Ticket, Withdrawals};
 use synod_service::{Answer, Ask, CallError, Client, Cluster, Replica};
 use synod_transport::service::Service as _;
 use synod_transport::time::Instant;
@@ -25,6 +25,7 @@ struct Leader {
     /// The requests of the batch, and the answers that it hasn't taken.
     received: Vec<Bytes>,
     answers: Vec<(usize, Option<Answer>)>,
+    withdrawals: Option<Withdrawals>,
     /// The answer to a command that comes alone. `None` executes it.
     alone: Option<Answer>,
 }
@@ -77,8 +78,9 @@ impl Cluster for Link {
 
     fn join_batch(&self, call: &NewCall<'_>) -> Option<Ticket> {
         let ((ticket, new), link, clock) = (self.leader().batcher.join((), call), self.clone(), self.clone());
-        let send = move |requests: &[Bytes]| -> Option<Answers<'static>> {
+        let send = move |requests: &[Bytes], withdrawals: &Withdrawals| -> Option<Answers<'static>> {
             link.leader().received.extend_from_slice(requests);
+            link.leader().withdrawals = Some(withdrawals.clone());
             Some(Box::pin(link))
         };
         if let Some(batch) = new {
@@ -105,8 +107,16 @@ impl Callers {
     fn new() -> Self {
         let (replica, (batcher, tasks, received, answers)) =
             (Replica::new(Sum(0)).unwrap(), Default::default());
-        let mut leader =
-            Leader { replica, now: Instant::ZERO, batcher, tasks, received, answers, alone: None };
+        let mut leader = Leader {
+            replica,
+            now: Instant::ZERO,
+            batcher,
+            tasks,
+            received,
+            answers,
+            withdrawals: None,
+            alone: None,
+        };
         leader.execute(Replica::<Sum>::migration());
         let link = Link(Arc::new(Mutex::new(leader)));
         let client = Client::<Sum>::new(Arc::new(link.clone()));
@@ -186,6 +196,7 @@ pub(crate) fn a_cancelled_command_stays_behind_and_disturbs_no_other() {
     callers.run(0);
     assert_eq!(callers.link.leader().received.len(), 2);
     callers.calls[1] = None;
+    assert_eq!(callers.link.leader().withdrawals.as_ref().unwrap().take(), [0]);
     (0..2).for_each(|at| callers.commit(at));
     assert_eq!(callers.run(0), &[None, None, Some(Ok(110))]);
 }
@@ -197,6 +208,7 @@ pub(crate) fn each_command_keeps_its_timeout_and_the_batch_ends_with_its_last_ca
     assert!(matches!(callers.run(1), [Some(Err(CallError::Unknown(_))), None, None]));
     assert!(matches!(callers.run(8), [_, None, None]));
     assert!(matches!(callers.run(1), [_, Some(Err(CallError::Unknown(_))), None]));
+    assert_eq!(callers.link.leader().withdrawals.as_ref().unwrap().take(), [0, 1]);
     callers.calls[2] = None;
     callers.run(0);
     assert!(callers.link.leader().tasks.is_empty());

@@ -13,7 +13,7 @@ synod_plant::faults! {
 
     /// Starts a new session and sends a command again that may have taken effect.
     SendAgain = "send-again" breaks "a forgotten client's retry has no effect"
-        edit("connection::call", "Err(forgotten())", "Ok(None)");
+        edit("connection::finish", "Err(forgotten())", "Ok(None)");
 
     /// Loses the sessions when a snapshot is restored.
     SnapshotWithoutSessions = "snapshot-without-sessions" breaks "a retry has no effect after a snapshot"
@@ -87,13 +87,15 @@ synod_plant::faults! {
     SharedDeadline = "shared-deadline" breaks "each command keeps its timeout"
         edit("batch::expire", "place.deadline <= now", "true");
 
-    /// Checks a map in pieces although the application validates it whole.
+    /// Checks a map in pieces although the application validates it whole. The second edit takes the fault to the encoder's thread.
     TrustWrappers = "trust-wrappers" breaks "a snapshot reads back"
-        edit("codec::cbor::pieces::new", "holes.iter().map(|at| bytes.len() - at).eq(maps)", "true");
+        edit("codec::trail::visit", "is_expected && self.plain_levels == depth", "true")
+        edit("codec::limits::run_both", "large_stack().spawn_scoped(scope, work)", "large_stack().spawn_scoped(scope, || super::super::super::Fault::TrustWrappers.during(work))");
 
     /// Doesn't look at the order of the keys in a piece.
     TrustKeys = "trust-keys" breaks "a snapshot reads back"
-        edit("codec::cbor::pieces::send_and_check", "skeleton.may_merge_keys", "false");
+        edit("codec::cbor::pieces::send_and_check", "skeleton.may_merge_keys", "false")
+        edit("codec::limits::run_both", "large_stack().spawn_scoped(scope, work)", "large_stack().spawn_scoped(scope, || super::super::super::Fault::TrustKeys.during(work))");
 
     /// Considers all states equal.
     AllEqual = "all-equal" breaks "copies that differ are noticed"

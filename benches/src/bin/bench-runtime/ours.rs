@@ -174,7 +174,7 @@ impl synod_service::Cluster for Local {
             let (leader, origin) = (self.leader.clone(), self.origin);
             let sleep_until =
                 move |due: Instant| tokio::time::sleep_until(origin + due.since(Instant::ZERO)).boxed();
-            tokio::spawn(batch.run(move |requests| propose_batch(&leader, requests), sleep_until));
+            tokio::spawn(batch.run(move |requests, _| propose_batch(&leader, requests), sleep_until));
         }
         Some(ticket)
     }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
+use synod_service::internal::Withdrawals;
 
 use super::dial::Target;
 use crate::base::message::Response;
@@ -16,10 +17,12 @@ pub(crate) struct Calls<'a> {
     pub(crate) owner: Option<&'a str>,
     /// The node to ask, if the caller has chosen one.
     pub(crate) via: Option<&'a Target>,
+    /// Only a client withdraws calls.
+    pub(crate) withdrawals: Option<&'a Withdrawals>,
 }
 
 /// Some responses, each with the position of its request.
 pub(crate) type Answered = Vec<(usize, Response)>;
 
-/// One response for each call, as soon as it is known.
+/// One response for each call that isn't withdrawn, as soon as it is known.
 pub(crate) type Responses<'a> = BoxStream<'a, Answered>;

@@ -12,19 +12,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use synod_tcp::Network;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
-use super::calls::{Answered, Calls, Responses};
+use super::calls::{Calls, Responses};
 use super::compat;
 use super::dial::{Target, dial, handshake};
 use super::wire::{DEFAULT_GROUP, Frame, HEARTBEAT, Wire};
 use crate::base::message::{Greeting, Request, Response};
-use batches::Batches;
+use batches::{Batches, NewBatch};
 
 /// After this many heartbeat intervals without a byte, the node counts as failed. Ticks are counted instead of measuring time, so that a pause of
 /// this process isn't blamed on the node.
@@ -55,15 +54,14 @@ type Caller = oneshot::Sender<Result<Response, Unsent>>;
 
 enum Work {
     One(Request, Caller),
-    /// The id of a group, and calls to it.
-    Batch(u64, Vec<Bytes>, mpsc::UnboundedSender<Answered>),
+    Batch(NewBatch),
 }
 
 impl Work {
     fn fail(self, unsent: &Unsent) {
         match self {
             Self::One(_, caller) => answer(caller, Err(unsent.clone())),
-            Self::Batch(_, requests, caller) => {
+            Self::Batch(NewBatch { requests, caller, .. }) => {
                 let not_done = |at| (at, Response::NotDone(unsent.why.clone()));
                 // The send fails if the batch was cancelled, which is harmless.
                 let _ = caller.send((0..requests.len()).map(not_done).collect());
@@ -159,7 +157,8 @@ impl Connection {
         }
         let ((caller, mut responses), open) = (mpsc::unbounded_channel(), self.clone());
         let group = calls.group.unwrap_or(DEFAULT_GROUP);
-        self.requests.try_send(Work::Batch(group, calls.requests.to_vec(), caller)).ok()?;
+        let (requests, withdrawals) = (calls.requests.to_vec(), calls.withdrawals.cloned());
+        self.requests.try_send(Work::Batch(NewBatch { group, requests, withdrawals, caller })).ok()?;
         Some(Box::pin(futures_util::stream::poll_fn(move |cx| {
             let _open = &open;
             responses.poll_recv(cx)
@@ -270,7 +269,7 @@ impl Multiplexer {
                     Poll::Ready(_) => {
                         batch.drain(..).try_for_each(|work| match work {
                             Work::One(request, caller) => self.send(request, caller),
-                            Work::Batch(group, requests, caller) => self.send_batch(group, requests, caller),
+                            Work::Batch(batch) => self.send_batch(batch),
                         })?;
                     }
                     Poll::Pending => break false,
@@ -314,18 +313,17 @@ impl Multiplexer {
         Ok(())
     }
 
-    fn send_batch(
-        &mut self,
-        group: u64,
-        requests: Vec<Bytes>,
-        caller: mpsc::UnboundedSender<Answered>,
-    ) -> io::Result<()> {
+    fn send_batch(&mut self, NewBatch { group, requests, withdrawals, caller }: NewBatch) -> io::Result<()> {
         if caller.is_closed() {
             return Ok(());
         }
         self.batches.add(self.next_id + 1, requests.len(), caller);
-        for request in requests {
-            if let Some(refusal) = self.queue(group, Request::Call(request))? {
+        let withdrawn = withdrawals.map(|it| it.take()).unwrap_or_default();
+        for (at, request) in requests.into_iter().enumerate() {
+            if withdrawn.contains(&at) {
+                self.next_id += 1;
+                self.batches.answer(self.next_id, Response::Refused("the call was withdrawn".to_owned()));
+            } else if let Some(refusal) = self.queue(group, Request::Call(request))? {
                 self.batches.answer(self.next_id, refusal);
             }
         }
@@ -432,6 +430,8 @@ async fn run_old(
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     type Responses = Vec<oneshot::Receiver<Result<Response, Unsent>>>;

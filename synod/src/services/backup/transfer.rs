@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::error::BackupError;
 use super::file::{Saved, Unfinished};
@@ -18,6 +18,8 @@ use crate::services::admin::AdminError;
 const MAX_ATTEMPTS: u32 = 3;
 /// The most chunks that are requested or wait for their turn.
 const MAX_WINDOW: usize = 8;
+/// A slower read halves the window. A leader with many unsent chunks reads no requests, and would take the client for gone.
+const SLOW_READ: Duration = Duration::from_secs(2);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A frozen state on the leader. Dropping this releases it, if the leader is reachable. Otherwise it expires.
@@ -28,7 +30,7 @@ pub(crate) struct Transfer {
     /// The groups that have replicas in this state's catalog.
     pub(super) groups: Vec<u64>,
     is_complete: bool,
-    reads: JoinSet<Response>,
+    reads: JoinSet<(Response, Duration)>,
     /// It grows with each numbered chunk, so that a small state costs few surplus requests.
     window: usize,
     received: BTreeMap<u64, Chunk>,
@@ -113,13 +115,18 @@ impl Transfer {
             }
             while self.failure.is_none() && self.reads.len() + self.received.len() < self.window {
                 let (cluster, read) = (Arc::clone(&self.cluster), BackupRequest::Read { id: self.id });
-                self.reads.spawn(async move { cluster.request(Request::Backup(read)).await });
+                let begun = Instant::now();
+                self.reads
+                    .spawn(async move { (cluster.request(Request::Backup(read)).await, begun.elapsed()) });
             }
-            let Some(Ok(response)) = self.reads.join_next().await else {
+            let Some(Ok((response, time))) = self.reads.join_next().await else {
                 let lost = Response::NotDone("a chunk was lost".to_owned());
                 return Err(failure(self.failure.as_ref().unwrap_or(&lost), "the backup was interrupted: "));
             };
             self.note(response)?;
+            if time > SLOW_READ {
+                self.window = (self.window / 2).max(1);
+            }
         }
     }
 

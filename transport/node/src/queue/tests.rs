@@ -151,10 +151,12 @@ fn each_proposal_of_a_batch_has_its_own_outcome() {
 }
 
 #[test]
-fn dropping_a_batch_withdraws_its_queued_proposals() {
+fn a_batch_withdraws_one_queued_proposal_or_all() {
     let (sender, mut receiver) = queue();
-    let calls = sender.propose_all(&[(0, "a"), (1, "b"), (2, "c")], 3);
+    let mut calls = sender.propose_all(&[(0, "a"), (1, "b"), (2, "c")], 3);
+    calls.withdraw(0);
     let mut answers = echoes(&mut receiver, 1);
+    assert_eq!(answers[0].1, Ok("b".into()));
     drop(calls);
     receiver.answer(&mut answers);
     assert!(echoes(&mut receiver, 3).is_empty());

@@ -56,6 +56,7 @@ pub(super) fn send<T: Serialize + DeserializeOwned>(
 ) -> Result<Sent, CodecError> {
     const DEPTH: usize = Limits::STATE.depth;
     let subject = pieces::Subject {
+        type_name: core::any::type_name::<T>(),
         encode: &|out| write::write(state, out, DEPTH),
         decodes: |window| {
             read::read_from::<T>(window, DEPTH, Origin::Unknown, None, &mut Doubts::default()).is_ok()

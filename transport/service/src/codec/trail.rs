@@ -13,9 +13,9 @@ pub(super) struct Trail {
     expected: Option<(usize, &'static str)>,
     /// How many levels around the current value only pass it on.
     plain_levels: usize,
-    /// How many bytes were left at each map.
+    /// How many bytes will be left at each map that is still to come, the next one last.
     pub(super) maps: Vec<usize>,
-    /// Whether one of them has keys that may be equal although their bytes differ.
+    /// Whether a map has keys that may be equal although their bytes differ.
     pub(super) may_merge_keys: bool,
 }
 
@@ -28,18 +28,24 @@ impl Trail {
         (self.expected, self.plain_levels) = (Some((depth, type_name)), self.plain_levels.min(depth));
     }
 
-    pub(super) fn visit(&mut self, depth: usize, (visitor, value): (&str, &str), remaining: usize) {
-        if self.expected.take() != Some((depth, value)) || self.plain_levels != depth {
-            return;
+    /// Returns false if the decoder must stop, because the application would see a map that is empty only in the skeleton.
+    pub(super) fn visit(&mut self, depth: usize, (visitor, value): (&str, &str), remaining: usize) -> bool {
+        let is_expected = self.expected.take() == Some((depth, value));
+        let (is_plain, is_at_map) =
+            (is_expected && self.plain_levels == depth, self.maps.last() == Some(&remaining));
+        match value.strip_prefix(COW_MAP).and_then(|it| it.split_once(", ")) {
+            Some((key, _)) if is_plain && is_at_map => {
+                let is_primitive = key.chars().all(char::is_alphanumeric);
+                self.may_merge_keys |=
+                    !is_primitive && !["alloc::string::String", "bytes::bytes::Bytes"].contains(&key);
+                self.maps.pop();
+            }
+            None if is_plain && (is_derived(visitor) || is_standard(visitor, value)) => {
+                self.plain_levels += 1
+            }
+            _ => return !is_at_map,
         }
-        if let Some((key, _)) = value.strip_prefix(COW_MAP).and_then(|it| it.split_once(", ")) {
-            let is_primitive = key.chars().all(char::is_alphanumeric);
-            self.may_merge_keys |=
-                !is_primitive && !["alloc::string::String", "bytes::bytes::Bytes"].contains(&key);
-            self.maps.push(remaining);
-        } else if is_derived(visitor) || is_standard(visitor, value) {
-            self.plain_levels += 1;
-        }
+        true
     }
 }
 

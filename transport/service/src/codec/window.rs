@@ -95,6 +95,15 @@ impl Window {
         usize::try_from(self.pending).unwrap_or(usize::MAX).saturating_add(self.buffer.len() - self.start)
     }
 
+    /// Ends the stream if the trail says so.
+    #[cold]
+    pub(super) fn follow_trail(&mut self, depth: usize, types: (&str, &str)) {
+        let remaining = self.remaining();
+        if self.trail.as_mut().is_some_and(|it| !it.visit(depth, types, remaining)) {
+            *self = Self::over(Vec::new());
+        }
+    }
+
     #[cold]
     fn refill(&mut self, count: usize) {
         self.buffer.drain(..core::mem::take(&mut self.start));

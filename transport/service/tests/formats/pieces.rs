@@ -1,6 +1,6 @@
 //! A `CowMap` is checked piece by piece, and the pieces accept no state that a restore would refuse.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
@@ -150,4 +150,42 @@ fn an_encoder_may_hold_a_lock_around_a_map() {
     );
 
     assert!(snapshot(&Interned(map(40), 0)).unwrap().len() > 40 * FILLER.len());
+}
+
+#[synod_slow::slow]
+#[test]
+fn a_state_may_be_written_in_another_order_each_time() {
+    fn shuffle<S: Serializer>(set: &HashSet<u8>, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(HashSet::<u8>::from_iter(set.iter().copied()))
+    }
+
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Shuffled(#[serde(serialize_with = "shuffle")] HashSet<u8>);
+
+    let set = Shuffled((0..20).collect());
+    let state = (set.clone(), map(20));
+    snapshot(&state).unwrap();
+    state.freeze_fingerprint().unwrap()().unwrap();
+
+    let state = (set, CowMap::from_iter((0..20).map(|at| ((at, at), FILLER))));
+    assert_says(snapshot(&state), "the next attempt checks it whole");
+    snapshot(&state).unwrap();
+}
+
+#[synod_slow::slow]
+#[test]
+fn the_application_never_sees_a_map_that_was_emptied() {
+    static SHORTEST: AtomicUsize = AtomicUsize::new(usize::MAX);
+
+    fn note<'de, D: Deserializer<'de>>(from: D) -> Result<CowMap<u32, Bytes>, D::Error> {
+        let map = CowMap::deserialize(from).unwrap();
+        SHORTEST.fetch_min(map.len(), Relaxed);
+        Ok(map)
+    }
+
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Indexed(#[serde(deserialize_with = "note")] CowMap<u32, Bytes>);
+
+    snapshot(&Indexed(map(20))).unwrap();
+    assert_eq!(SHORTEST.load(Relaxed), 20);
 }

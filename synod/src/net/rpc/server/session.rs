@@ -297,7 +297,7 @@ impl<'a> Session<'a> {
     fn start_calls(&mut self, group: u64, Gathered { tickets, requests }: Gathered<Ticket>) {
         let owner = self.owner.as_ref().ok().cloned().flatten();
         let other = Some(group).filter(|it| *it != DEFAULT_GROUP);
-        let calls = Calls { requests: &requests, group: other, owner: owner.as_deref(), via: None };
+        let calls = Calls { requests: &requests, group: other, owner: owner.as_deref(), ..Calls::default() };
         if let Some(responses) = (requests.len() > 1).then(|| self.handler.call_all(calls)).flatten() {
             return self.batches.push(RunningBatch { tickets, responses });
         }

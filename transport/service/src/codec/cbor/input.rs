@@ -225,9 +225,8 @@ impl<'de> Input<'de> for &mut Window {
 
     #[inline]
     fn visit(&mut self, depth: usize, types: (&str, &str)) {
-        let remaining = Window::remaining(self);
-        if let Some(trail) = &mut self.trail {
-            trail.visit(depth, types, remaining);
+        if self.trail.is_some() {
+            self.follow_trail(depth, types);
         }
     }
 

@@ -10,8 +10,10 @@
 use core::cell::RefCell;
 use core::mem::{replace, take};
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use minicbor::Encoder;
 
@@ -19,10 +21,11 @@ use super::output::{Encoded, MapObserver};
 use super::read::Doubts;
 use crate::codec::error::CodecError;
 use crate::codec::limits::beside_large_stack;
-use crate::codec::order::same_but_for_order;
+use crate::codec::order::{Histogram, same_but_for_order};
 use crate::codec::pipe::{Checksum, Pipe};
 use crate::codec::trail::Trail;
 use crate::codec::window::Window;
+use crate::panics::catch;
 
 /// The bytes of entries in a piece, unless the skeleton has more.
 const PIECE_BYTES: usize = 256 << 10;
@@ -42,9 +45,16 @@ pub(crate) enum Proof {
 
 /// A state and its type, as values. So the code here is compiled once.
 pub(super) struct Subject<'a> {
+    pub(super) type_name: &'static str,
     pub(super) encode: &'a dyn Fn(Encoded) -> Result<Encoded, CodecError>,
     pub(super) decodes: fn(&mut Window) -> bool,
     pub(super) recode: Recode,
+}
+
+impl Subject<'_> {
+    fn whole(&self) -> Result<Vec<Vec<u8>>, CodecError> {
+        (self.encode)(Encoded::in_chunks()).map(Encoded::into_chunks)
+    }
 }
 
 /// Decodes a piece, and encodes it again.
@@ -63,22 +73,41 @@ pub(super) fn send(state: &Subject<'_>, mut pipe: Pipe, proof: Proof) -> Result<
     let holes = Rc::new(RefCell::new(Holes::default()));
     let mut chunks = (state.encode)(Encoded::in_chunks().observed_by(holes.clone()))?.into_chunks();
     let Holes(holes) = holes.take();
-    let whole = || (state.encode)(Encoded::in_chunks()).map(Encoded::into_chunks);
     if !holes.is_empty() {
-        if let Some(skeleton) = Skeleton::new(state, chunks, holes) {
-            let Some(sent) = send_and_check(state, skeleton, pipe, proof)? else { return Ok(Sent::Proven) };
-            let chunks = whole()?;
-            let is_same = Checksum::of(&chunks) == sent;
-            return Ok(if is_same {
-                Sent::Unproven(sent, Window::over(chunks).into())
-            } else {
-                Sent::Unstable
-            });
+        let is_reordered = reordered_types().contains(state.type_name);
+        if let Some(skeleton) = Skeleton::new(state, chunks, holes).filter(|_| !is_reordered) {
+            let unproven = send_and_check(state, skeleton, pipe, proof)?;
+            return unproven.map_or(Ok(Sent::Proven), |sent| encode_again(state, sent, proof));
         }
-        chunks = whole()?;
+        chunks = state.whole()?;
     }
     chunks.iter().try_for_each(|chunk| pipe.write(chunk))?;
     Ok(Sent::Unproven(pipe.flush()?, Window::over(chunks).into()))
+}
+
+/// Gets the bytes that were sent once more, for a check of the whole. A fingerprint stores no bytes, so any encoding will do for it.
+fn encode_again(state: &Subject<'_>, sent: Checksum, proof: Proof) -> Result<Sent, CodecError> {
+    let chunks = state.whole()?;
+    let checksum = Checksum::of(&chunks);
+    if checksum == sent || proof == Proof::Unchanged {
+        return Ok(Sent::Unproven(checksum, Window::over(chunks).into()));
+    }
+    let histogram = |chunks: Vec<Vec<u8>>| {
+        let mut histogram = Histogram::default();
+        chunks.iter().for_each(|chunk| histogram.add(chunk));
+        histogram
+    };
+    if histogram(chunks) != histogram(state.whole()?) {
+        return Ok(Sent::Unstable);
+    }
+    reordered_types().insert(state.type_name);
+    Err(CodecError::new("it is written in another order each time; the next attempt checks it whole"))
+}
+
+/// The types of states that must be checked whole from the start, because their bytes can't be had a second time.
+fn reordered_types() -> MutexGuard<'static, BTreeSet<&'static str>> {
+    static TYPES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    TYPES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the checksum of the bytes, unless they are proven.
@@ -149,10 +178,11 @@ impl Skeleton {
         let bytes =
             (chunks.iter().map(Vec::len).sum::<usize>() <= MAX_PART_BYTES).then(|| chunks.concat())?;
         let mut window = Window::over(chunks);
-        window.trail = Some(Trail::default());
-        let Trail { maps, may_merge_keys, .. } = (state.decodes)(&mut window).then_some(window.trail)??;
-        let is_plain = holes.iter().map(|at| bytes.len() - at).eq(maps);
-        is_plain.then_some(Self { bytes, holes, may_merge_keys })
+        window.trail.insert(Trail::default()).maps.extend(holes.iter().rev().map(|at| bytes.len() - at));
+        // The application may unwrap the error with which the trail stops it.
+        let is_decoded = catch(|| (state.decodes)(&mut window)) == Ok(true);
+        let Trail { may_merge_keys, .. } = window.trail.filter(|it| is_decoded && it.maps.is_empty())?;
+        Some(Self { bytes, holes, may_merge_keys })
     }
 
     /// The bytes after the first `from` maps, up to the map with the index `to`, or up to the end.
@@ -247,7 +277,7 @@ impl MapObserver for Cutter {
 impl Cutter {
     /// The pieces take what is between the maps from the skeleton, so the snapshot must have the same.
     fn require_skeleton(&mut self, written: &[u8]) {
-        self.checker.take_if(|_| written != self.skeleton.between(self.maps, self.maps));
+        self.checker.take_if(|_| !same_but_for_order(written, self.skeleton.between(self.maps, self.maps)));
     }
 
     fn check_piece(&mut self) {
