@@ -31,7 +31,7 @@ const MAX_SESSIONS_IN_FLIGHT: usize = MAX_SESSIONS / 4;
 const POSTCARD_QUERIES: Duration = Duration::from_secs(10);
 
 /// How long callers wait for the one that opens their session. Its future may never be polled again.
-const OPENING_TIMEOUT: Duration = Duration::from_secs(1);
+const OPENING_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A cluster, and a session with it.
 pub struct ClientSession {

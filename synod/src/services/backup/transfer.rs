@@ -17,7 +17,7 @@ use crate::services::admin::AdminError;
 /// How often the transfer of a state begins.
 const MAX_ATTEMPTS: u32 = 3;
 /// The most chunks that are requested or wait for their turn.
-const MAX_WINDOW: usize = 8;
+const MAX_WINDOW: usize = 4;
 /// A slower read halves the window. A leader with many unsent chunks reads no requests, and would take the client for gone.
 const SLOW_READ: Duration = Duration::from_secs(2);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
