@@ -29,6 +29,12 @@ struct Args {
     /// The program `etcd`, which `cluster`, `footprint` and `locks` are compared with.
     #[arg(long, value_name = "FILE")]
     etcd: Option<String>,
+    /// The program `synod-etcd`, which `cluster` then measures with etcd's client.
+    #[arg(long, value_name = "FILE")]
+    synod_etcd: Option<String>,
+    /// Another commit to compare with: for `cluster` a directory with its `bench-cluster` and `synod-kv`, and for `sqlite` its `bench-sqlite`.
+    #[arg(long, value_name = "PATH")]
+    against: Option<String>,
     /// Only the rows of `cluster` whose name contains one of these, such as `puts/leader/64/`. Only these parts of `sqlite`: `inserts`,
     /// `join`, `timers` or `replica`. Only these runs of `footprint`, such as `kv/small`.
     #[arg(long, value_name = "TEXT")]
@@ -168,6 +174,12 @@ impl Name {
         flags.extend(args.effort.long.then_some("--long"));
         if matches!(self, Self::Cluster | Self::Footprint | Self::Locks) {
             flags.extend(args.etcd.iter().flat_map(|etcd| ["--etcd", etcd]));
+        }
+        if matches!(self, Self::Cluster) {
+            flags.extend(args.synod_etcd.iter().flat_map(|program| ["--synod-etcd", program]));
+        }
+        if matches!(self, Self::Cluster | Self::Sqlite) {
+            flags.extend(args.against.iter().flat_map(|other| ["--against", other]));
         }
         if matches!(self, Self::Cluster | Self::Footprint | Self::Sqlite) {
             flags.extend(args.only.iter().flat_map(|only| ["--only", only]));
