@@ -150,9 +150,9 @@ impl ClientSession {
 
     /// Lets a [`Turn::request`] join a batch, unless no other command is in flight.
     pub(crate) fn begin(&self, request: Request<'_>, deadline: Instant) -> Attempt {
-        let has_company = MAX_IN_FLIGHT - self.in_flight.available_permits() > 1;
-        let call = NewCall { request, deadline };
-        let ticket = has_company.then(|| self.cluster.join_batch(&call)).flatten();
+        let in_flight = MAX_IN_FLIGHT - self.in_flight.available_permits();
+        let call = NewCall { request, deadline, in_flight };
+        let ticket = (in_flight > 1).then(|| self.cluster.join_batch(&call)).flatten();
         ticket.map_or_else(|| Attempt::Alone(call.request.encode()), Attempt::InBatch)
     }
 
