@@ -409,7 +409,7 @@ async fn each_command_has_the_role_and_the_session_of_its_own_certificate() {
         let remote = Remote::connect_tls(tls(name, role), [node.address().to_string()]);
         clients.push([remote.client(), remote.groups().open(GROUP).await.unwrap()]);
     }
-    for group in 0..2 {
+    for group in [0, 1] {
         let calls = [(0, 0..30), (1, 30..60), (2, 60..90)];
         let [alice, reader, bob] = calls.map(|(at, ids)| burst(&clients[at][group], ids));
         for call in reader {

@@ -13,6 +13,7 @@ use crate::markers::{LEARNER, Marker, RESTORED};
 
 /// The token of an etcd that has none.
 const DEFAULT_TOKEN: &str = "etcd-cluster";
+const REMEDY: &str = "repeat it, or empty the directory, after moving your own files away";
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Whether a member has run here, or a backup was restored. A start that never found its cluster leaves only other files.
@@ -37,12 +38,7 @@ pub(crate) async fn start(
     let is_new = !has_data(directory);
     // After a failed restore, the operator may have moved the old data back.
     let note = restored.read()?.filter(|it| is_new || !it.is_empty());
-    let failed = || {
-        format!(
-            "a restore into {} has failed; repeat it, or empty the directory, after moving your own files away",
-            directory.display()
-        )
-    };
+    let failed = || format!("a restore into {} has failed; {REMEDY}", directory.display());
     let restore = note.as_ref().map(|it| it.split_once(' ').with_context(failed)).transpose()?;
     let seeds = match restore {
         Some((_, peers)) => Some(vec![peers.to_owned()]),

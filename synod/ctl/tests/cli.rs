@@ -325,16 +325,14 @@ async fn a_failed_recovery_says_why_and_leaves_the_directory_fit_for_a_restore()
         );
         assert_eq!(shell.path(name).read_dir().ok().map(Iterator::count), entries, "{name}");
         assert!(matches!(shell.node(name).recover().await, Err(StartError::Missing(_))), "{name}");
-        // A directory with other files is probably the wrong one, and stays as it is.
-        if name == "parent" {
-            assert_eq!(shell.path(name).read_dir().unwrap().count(), 1);
-        } else {
-            assert!(
-                matches!(shell.node(name).start(Start::Bootstrap).await, Err(StartError::RestoreUnfinished)),
-                "{name}"
-            );
-        }
+        assert!(
+            matches!(shell.node(name).start(Start::Bootstrap).await, Err(StartError::RestoreUnfinished)),
+            "{name}"
+        );
     }
+    // A directory with other files may be the wrong one, so it gets only the mark.
+    fs::remove_file(shell.path("parent/synod-restore-failed")).unwrap();
+    assert_eq!(shell.path("parent").read_dir().unwrap().count(), 1);
     shell.ok("restore monday volume").await;
 }
 

@@ -20,7 +20,7 @@ pub(super) struct Trail {
 }
 
 impl Trail {
-    pub(super) fn expect(&mut self, depth: usize, mut type_name: &'static str) {
+    pub(super) fn ask_for(&mut self, depth: usize, mut type_name: &'static str) {
         for pointer in ["alloc::sync::Arc<", "alloc::boxed::Box<"] {
             type_name =
                 type_name.strip_prefix(pointer).and_then(|it| it.strip_suffix('>')).unwrap_or(type_name);
@@ -41,7 +41,7 @@ impl Trail {
                 self.maps.pop();
             }
             None if is_plain && (is_derived(visitor) || is_standard(visitor, value)) => {
-                self.plain_levels += 1
+                self.plain_levels += 1;
             }
             _ => return !is_at_map,
         }

@@ -53,7 +53,7 @@ pub(super) trait Input<'de> {
 
     /// Reports the type that is asked for at this depth, for a [trail](crate::codec::trail).
     #[inline]
-    fn expect(&mut self, _depth: usize, _type_name: &'static str) {}
+    fn ask_for(&mut self, _depth: usize, _type_name: &'static str) {}
 
     /// Reports the types of a visitor and of its result.
     #[inline]
@@ -217,9 +217,9 @@ impl<'de> Input<'de> for &mut Window {
     }
 
     #[inline]
-    fn expect(&mut self, depth: usize, type_name: &'static str) {
+    fn ask_for(&mut self, depth: usize, type_name: &'static str) {
         if let Some(trail) = &mut self.trail {
-            trail.expect(depth, type_name);
+            trail.ask_for(depth, type_name);
         }
     }
 

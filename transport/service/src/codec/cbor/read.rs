@@ -82,7 +82,7 @@ pub(super) fn read_from<'de, T: DeserializeOwned>(
 ) -> Read<T> {
     let fields = Expected::default();
     let mut reader = Reader { input, depth: 0, max_depth, origin, doubts, fields, renames };
-    reader.input.expect(0, type_name::<T>());
+    reader.input.ask_for(0, type_name::<T>());
     let value = T::deserialize(&mut reader)?;
     match reader.input.remaining() {
         0 => Ok(value),
@@ -150,7 +150,7 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn child<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value> {
-        self.input.expect(self.depth + 1, type_name::<S::Value>());
+        self.input.ask_for(self.depth + 1, type_name::<S::Value>());
         self.nested(|reader| seed.deserialize(reader))
     }
 
