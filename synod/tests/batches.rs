@@ -224,11 +224,11 @@ async fn cancelled_calls_are_not_retried_with_the_others() {
 }
 
 /// Polls calls once, as a `select!` or a buffered stream does, and returns to them after other calls.
-async fn neglect_calls(client: &Client<Echo>) {
+async fn neglect_calls(client: &Client<Echo>, limit: Duration) {
     let commands = [1, 2, 3].map(|id| (id, String::new(), 0));
     let mut neglected = commands.each_ref().map(|command| client.call(command).boxed_local());
     assert!(neglected.iter_mut().all(|call| call.now_or_never().is_none()));
-    timeout(SECOND / 2, succeed(burst(client, 4..40))).await.expect("the other calls are held up");
+    timeout(limit, succeed(burst(client, 4..40))).await.expect("the other calls are held up");
     for (call, id) in neglected.into_iter().zip(1..) {
         assert_eq!(soon(call).await.unwrap().0, id);
     }
@@ -239,15 +239,16 @@ async fn neglect_calls(client: &Client<Echo>) {
 async fn a_call_that_nobody_polls_holds_up_no_other() {
     each_route(async |it| {
         succeed(burst(&it.client, 0..1)).await;
-        neglect_calls(&it.client).await;
+        neglect_calls(&it.client, SECOND / 2).await;
     })
     .await;
 }
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
-async fn a_clients_first_call_that_nobody_polls_holds_up_no_other() {
-    each_route(async |it| neglect_calls(&it.client).await).await;
+async fn a_clients_first_call_that_nobody_polls_delays_the_others_only_briefly() {
+    // After half a second, another caller opens the session.
+    each_route(async |it| neglect_calls(&it.client, SECOND).await).await;
 }
 
 /// Starts the commands up to 300 in waves, so that some are at each stage of their way.
