@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ use crate::base::retry::Retry;
 const MISSED_GRACE: Duration = Duration::from_secs(3);
 /// How long the first request waits for the other seeds, once one has answered.
 const SEED_GRACE: Duration = Duration::from_millis(200);
+/// How long a request waits for another that greets the seeds. That one's future may never be polled again.
+const MEETING_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The client of a remote cluster. It chooses a node for each request, and follows redirects.
 pub(crate) struct Router {
@@ -42,6 +44,8 @@ pub(crate) struct Router {
     /// Whether `meet` has checked that the seeds belong to one cluster. Until then, requests queue on `meeting`.
     has_met: AtomicBool,
     meeting: tokio::sync::Mutex<()>,
+    /// How often the cluster was forgotten.
+    restarts: AtomicU32,
 }
 
 impl Router {
@@ -60,6 +64,7 @@ impl Router {
             // Only a node passes `cluster`. It pings idle connections, because a timeout on a dead one right after an election would prolong the outage.
             when_idle: if cluster.is_some() { WhenIdle::Ping } else { WhenIdle::Rest },
             meeting: tokio::sync::Mutex::default(),
+            restarts: AtomicU32::new(0),
         }
     }
 
@@ -85,6 +90,7 @@ impl Router {
     fn forget_cluster(&self) {
         lock(&self.connections).clear();
         let mut known = lock(&self.known);
+        self.restarts.fetch_add(1, Ordering::Relaxed);
         *known = Known::new(std::mem::take(&mut known.seeds), None);
         self.has_met.store(known.seeds.len() < 2, Ordering::Relaxed);
     }
@@ -125,7 +131,8 @@ impl Router {
 
     /// Greets all seeds before the first request, so that a client never picks one of two clusters by chance.
     async fn meet(&self) -> Result<(), Response> {
-        let _turn = self.meeting.lock().await;
+        let _turn = timeout(MEETING_TIMEOUT, self.meeting.lock()).await;
+        let restarts = self.restarts.load(Ordering::Relaxed);
         if self.has_met.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -140,10 +147,16 @@ impl Router {
         }
         // A seed that answers later only causes a warning.
         drop(timeout(SEED_GRACE, greetings.count()).await);
-        let Some(conflict) = lock(&self.known).conflict.clone() else {
+        let known = lock(&self.known);
+        let Some(conflict) = known.conflict.clone() else {
+            // A concurrent request has found a conflict, and has erased it.
+            if restarts != self.restarts.load(Ordering::Relaxed) {
+                return Err(Response::NotDone("the seeds belong to different clusters".to_owned()));
+            }
             self.has_met.store(true, Ordering::Relaxed);
             return Ok(());
         };
+        drop(known);
         self.forget_cluster();
         Err(Response::Refused(conflict))
     }
