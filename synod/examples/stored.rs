@@ -52,8 +52,6 @@ impl App for Counts {
     type Command = String;
     type Reply = u64;
 
-    const FILES: &[&str] = &["counts.redb"];
-
     fn execute(&mut self, word: String, _cx: &mut Context<Self>) -> Result<u64, ApplyError> {
         // An error of the database concerns only this replica. As a reply, it would let this replica skip a command that the others apply.
         Ok(self.add(&word, 1)?)

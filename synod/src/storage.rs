@@ -14,6 +14,7 @@ mod memory;
 pub(crate) mod meter;
 mod monitor;
 pub(crate) mod outvoted;
+mod own_files;
 pub(crate) mod owner;
 mod quarantine;
 pub(crate) mod record;

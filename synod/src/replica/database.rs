@@ -68,6 +68,13 @@ impl Unchecked {
         Ok((self.service, self.feed))
     }
 
+    /// For a throwaway state: the entries of its directory after a commit, because some databases create their files only then.
+    pub(crate) fn into_files(mut self) -> Result<Vec<String>, StartError> {
+        (self.app.claim)(&mut self.service, b"scratch", false)?;
+        let names = self.service.slot.as_ref().map_or(Ok(Vec::new()), Slot::names);
+        names.map_err(StartError::files("list the files of a database"))
+    }
+
     /// Whether the state has a database outside the directory that the node assigned to it.
     pub(crate) fn is_elsewhere(&self) -> bool {
         self.content().is_some_and(|content| !content.directory.exists())

@@ -14,6 +14,7 @@ use synod_transport::store::{HardState, LogStore, SnapshotStore, StoreError};
 use synod_wal::private;
 
 use super::databases::{erase, erase_only, orphan};
+use super::own_files::ALL;
 use super::{Log, OpenError, Snapshots, StoreContext, Threads, quarantine};
 use crate::base::error::StartError;
 use crate::base::os;
@@ -24,8 +25,6 @@ const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
 /// The file with the names that a store has asked for, each followed by a zero byte.
 const LIST: &str = ".synod-files";
-/// The name for a store that has asked for the directory itself.
-const ALL: &str = ".";
 /// The hard state of a marked replica in the shared log. No protocol accepts it, so earlier releases don't run that replica.
 const MARK: &[u8] = b"in groups-stores";
 

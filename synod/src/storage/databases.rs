@@ -6,7 +6,7 @@
 //! | `default.scratch` | a joining node, while it fetches the state that replaces the content of its database |
 //! | `default.replaced-1c291ca3` | the operator. This file has the content that was replaced |
 //! | `group-7-2` | member 2 of the group with the id 7 |
-//! | `group-7-2.scratch` | a recovery of that replica, which also applies entries that aren't committed |
+//! | `group-7-2.scratch` | a recovery of that replica, which also applies entries that aren't committed; or its removal, which lists the files of an empty database |
 //! | `group-7-2.orphan-1` | the operator, because the replica's log is gone, or because its files aren't those of a database |
 //!
 //! Only a state creates its directory. The node removes nothing else from `replica-state`.
@@ -22,7 +22,7 @@ use synod_transport::service::Frozen;
 use synod_transport::store::snapshot::crc32c;
 use synod_wal::private;
 
-use super::quarantine;
+use super::{own_files, quarantine};
 use crate::base::environment::Environment;
 use crate::base::message::catalog_change::Key;
 use crate::base::os;
@@ -30,6 +30,9 @@ use crate::base::os;
 const ROOT: &str = "replica-state";
 const DEFAULT: &str = "default";
 const SCRATCH: &str = ".scratch";
+
+/// Returns the [files](synod_service::App::FILES) of each kind of group. It may use the scratch directory of this replica.
+pub(crate) type FilesOfKinds = dyn Fn(&Arc<Databases>, Key) -> Vec<Vec<String>> + Send + Sync;
 
 /// The databases of one node.
 #[derive(Debug)]
@@ -134,19 +137,12 @@ impl Databases {
     }
 
     /// Removes a replica's database. The key must never be used again, because a crash can leave some of the files.
-    /// `kinds` has the [files](synod_service::App::FILES) of each kind of group.
-    pub(super) fn remove_group(&self, key: u64, kinds: &[&[&str]]) -> io::Result<()> {
+    pub(super) fn remove_group(self: &Arc<Self>, key: u64, kinds: &FilesOfKinds) -> io::Result<()> {
         if self.groups().contains(&key) {
             let directory = self.root.join(name(Key(key)));
-            // An operator may have given the database a suffix such as `.bak`.
-            let found = super::quarantine::names(&directory)?;
-            let is_there = |file: &&str| found.iter().any(|it| it.starts_with(file));
-            match kinds.iter().find(|files| files.first().is_some_and(is_there)) {
-                Some(files) => erase_only(&directory, files)?,
-                None if kinds.iter().any(|files| files.is_empty()) || !directory.exists() => {
-                    erase(&directory)?;
-                }
-                None => erase_only(&directory, &[])?,
+            if directory.try_exists()? {
+                let found = quarantine::names(&directory)?;
+                erase_only(&directory, &own_files::select(&found, &kinds(self, Key(key))))?;
             }
             self.groups().remove(&key);
         }
@@ -208,6 +204,11 @@ impl Slot {
             is_used.store(true, Relaxed);
         }
         Ok(())
+    }
+
+    /// The entries of this slot's directory.
+    pub(crate) fn names(&self) -> io::Result<Vec<String>> {
+        quarantine::names(&self.path)
     }
 
     /// Creates a file in this slot's directory, for writing and reading.
@@ -288,7 +289,7 @@ pub(super) fn orphan(directory: &Path) -> io::Result<()> {
     fs::rename(directory, kept)
 }
 
-/// Removes these files, and then the directory unless it has others. The first file goes last, because it tells the kind.
+/// Removes these files, and then the directory unless it has others. The first file goes last, because it may list the others.
 /// Only the directory's own entries match, so no name reaches outside of it.
 pub(super) fn erase_only(directory: &Path, files: &[&str]) -> io::Result<()> {
     let found = quarantine::names(directory)?;

@@ -9,7 +9,7 @@ use synod_transport::store::StoreError;
 use synod_wal::{SharedLog, SharedSnapshots};
 
 use super::custom::{self, CustomStores};
-use super::databases::Databases;
+use super::databases::{Databases, FilesOfKinds};
 use super::location::Location;
 use super::log::{Growth, Log};
 use super::memory::GroupDisks;
@@ -29,8 +29,7 @@ pub(crate) struct GroupStores {
     backend: Backend,
     pub(crate) custom: CustomStores,
     pub(crate) databases: Arc<Databases>,
-    /// The files of each kind's database.
-    pub(crate) database_files: Arc<[&'static [&'static str]]>,
+    pub(crate) database_files: Arc<FilesOfKinds>,
     location: Location,
     pub(crate) volume: Volume,
     /// The growth of the shared log. It signals a step for each 16th of [`Volume::shared_log_bytes`].
@@ -57,7 +56,7 @@ impl Monitor {
         let on = |backend| GroupStores {
             backend,
             databases,
-            database_files: Arc::default(),
+            database_files: Arc::new(|_, _| Vec::new()),
             custom: CustomStores::default(),
             location,
             volume,
@@ -205,7 +204,7 @@ impl GroupStores {
         }
         if is_removed {
             self.databases
-                .remove_group(key, &self.database_files)
+                .remove_group(key, &*self.database_files)
                 .map_err(StartError::files("remove the database of a group"))?;
         }
         Ok(is_removed)

@@ -112,6 +112,29 @@ async fn a_restart_rebuilds_nothing_and_removes_only_our_leftovers() {
     }
 }
 
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_dump_outlasts_a_replica_whose_application_names_no_files() {
+    let names = |path: &Path| Vec::from_iter(path.read_dir().unwrap().map(|it| it.unwrap().file_name()));
+    for protocol in PROTOCOLS {
+        let site = Site::new(protocol);
+        site.filled().await.stop().await;
+        let directory = site.group_database(0, 1);
+        fs::write(directory.join("ledger.json.bak"), "dump").unwrap();
+        let node = site.start(0).await.unwrap();
+        node.groups().delete("other").await.unwrap();
+        until(async || !directory.exists()).await;
+        assert_eq!(names(&directory.with_extension("orphan-1")), ["ledger.json.bak"]);
+
+        create(&node, "other", protocol).await;
+        append(&node, 3).await;
+        node.groups().delete("other").await.unwrap();
+        until(async || !site.group_database(0, 2).exists()).await;
+        assert_eq!(names(directory.parent().unwrap()).len(), 2, "only `default` and the dump remain");
+        node.stop().await;
+    }
+}
+
 #[tokio::test]
 async fn a_state_in_memory_gets_no_directory() {
     let data = tempfile::tempdir().unwrap();

@@ -55,8 +55,11 @@ pub trait App: State {
     /// Whether [`execute`](Self::execute) reads the time or sets timers. The leader then adds an entry with its time to each batch of commands.
     const USES_TIME: bool = false;
 
-    /// For a state in a database: the names of all files that it may create in [its directory](crate::State::open_in), beginning with one that
-    /// always exists. When a replica moves away, a node then removes only these, and keeps the operator's. Without names, it removes the directory.
+    /// For a state in a database: the files and subdirectories that it may create in [its directory](crate::State::open_in). When a replica
+    /// moves away, a node removes only these, and keeps the operator's. By default, they are those that an empty database has after a commit.
+    ///
+    /// A numbered file of a log-structured store, such as `000004.log`, stands for its whole series. `"."` stands for everything in a directory
+    /// that has one of the other files.
     const FILES: &'static [&'static str] = &[];
 
     /// Executes a command. `index` grows from command to command and is never used twice, so it can serve as an id or a version.

@@ -70,8 +70,8 @@ pub trait State: Send + 'static {
     }
 
     /// For a state in a database: opens it. A `synod::Node` calls this once, before any other method. The directory belongs to this
-    /// replica alone and may not exist yet. The node removes it or sets it aside together with the replica's log. List the database's files in
-    /// [`App::FILES`](crate::App::FILES), so that it removes no others.
+    /// replica alone and may not exist yet. The node removes the [database's files](crate::App::FILES) or sets them aside together with
+    /// the replica's log.
     ///
     /// # Errors
     /// If the database can't be opened. The replica doesn't start then.

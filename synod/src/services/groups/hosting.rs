@@ -104,7 +104,7 @@ impl Hosting {
             alone_with: is_alone.then(|| self.catalog.read(Catalog::clone)),
             max_snapshot_bytes: options.max_snapshot_bytes,
             custom: self.stores.clone(),
-            database_files: self.kinds.values().map(|kind| kind.app.files).collect(),
+            database_files: kind::files_of(&self.kinds),
             environment: node.environment.clone(),
         });
         let (mux, mut tasks) =

@@ -13,6 +13,7 @@ use crate::base::error::StartError;
 use crate::replica::repair::{Files, Repairable};
 use crate::services::groups::catalog::Catalog;
 use crate::storage::custom::CustomStores;
+use crate::storage::databases::FilesOfKinds;
 use crate::storage::record::NodeIdentity;
 use crate::storage::{GroupStores, Monitor, Threads};
 
@@ -26,7 +27,7 @@ pub(super) struct Opener {
     pub(super) alone_with: Option<Catalog>,
     pub(super) max_snapshot_bytes: u64,
     pub(super) custom: CustomStores,
-    pub(super) database_files: Arc<[&'static [&'static str]]>,
+    pub(super) database_files: Arc<FilesOfKinds>,
     pub(super) environment: Environment,
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use synod_service::internal::{Feed, Legacy};
 use synod_service::{App, Replica, StoreError};
@@ -16,7 +16,7 @@ use crate::replica::database::Unchecked;
 use crate::replica::erased::{AnyService, AppType, migration};
 use crate::services::builtin::Builtins;
 use crate::services::groups::catalog::Key;
-use crate::storage::databases::{Databases, Slot};
+use crate::storage::databases::{Databases, FilesOfKinds, Slot};
 use crate::storage::owner::{Expected, Owner};
 
 /// How many bytes of commands and replies a group keeps while nobody watches it.
@@ -34,6 +34,8 @@ pub(crate) struct Kind {
     pub(crate) skipped: Vec<(u64, u64)>,
     pub(crate) app: AppType,
     pub(crate) legacy: Legacy,
+    /// The files that an empty database has had.
+    observed_files: OnceLock<Vec<String>>,
 }
 
 impl Kind {
@@ -45,7 +47,13 @@ impl Kind {
             feed.trim(WATCH_BYTES);
             Ok((AnyService::new(skipped.into_iter().fold(replica, Replica::skip)), feed))
         };
-        Self { new: Arc::new(new), skipped: Vec::new(), app: AppType::of::<A>(), legacy: Legacy::default() }
+        Self {
+            new: Arc::new(new),
+            skipped: Vec::new(),
+            app: AppType::of::<A>(),
+            legacy: Legacy::default(),
+            observed_files: OnceLock::new(),
+        }
     }
 
     /// Opens the state of a replica, and the feed for its watches. The state is new, unless it is kept in a database.
@@ -65,6 +73,19 @@ impl Kind {
         contain(|| begin(replica.into_empty()?)).map(|(service, _)| service)
     }
 
+    /// The files of this kind's database. If the application names none, they are those of an empty one.
+    fn files(&self, databases: &Arc<Databases>, key: Key) -> Result<Vec<String>, StartError> {
+        if !self.app.files.is_empty() {
+            return Ok(self.app.files.iter().map(|&it| it.to_owned()).collect());
+        }
+        if let Some(files) = self.observed_files.get() {
+            return Ok(files.clone());
+        }
+        let empty = self.create(key, databases.scratch(key))?;
+        let files = contain(|| empty.into_files())?;
+        Ok(self.observed_files.get_or_init(|| files).clone())
+    }
+
     fn create(&self, key: Key, slot: Slot) -> Result<Unchecked, StartError> {
         let skipped =
             self.skipped.iter().filter(|(id, _)| *id == key.group()).map(|(_, index)| *index).collect();
@@ -79,6 +100,18 @@ impl Kind {
         }
         Ok(replica)
     }
+}
+
+/// Leaves out a kind whose files are unknown, so that they are kept.
+pub(super) fn files_of(kinds: &Kinds) -> Arc<FilesOfKinds> {
+    let kinds = kinds.clone();
+    Arc::new(move |databases, key| {
+        let files = |(name, kind): (&String, &Arc<Kind>)| {
+            let warn = |error: &StartError| tracing::warn!(%error, kind = name, "cannot list the files of an empty database");
+            kind.files(databases, key).inspect_err(warn).ok()
+        };
+        kinds.iter().filter_map(files).collect()
+    })
 }
 
 /// Switches a new state to CBOR. No release that writes postcard has groups.
