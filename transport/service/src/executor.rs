@@ -25,6 +25,8 @@ pub(crate) struct Executor<A> {
     pub(crate) timers: Timers,
     pub(crate) feed: Feed,
     pub(crate) events: NewEvents,
+    /// The buffer for outcomes, between two batches.
+    pub(crate) spare: Vec<u8>,
     /// The entries whose commands are not executed.
     pub(crate) skipped: BTreeSet<u64>,
     /// How the commands of earlier clients are read.
@@ -53,8 +55,8 @@ impl<A: App> Executor<A> {
     pub(crate) fn new(app: A, timers: Timers, is_stored: bool) -> Self {
         let (feed, skipped, uncommitted) =
             (Feed::new(app.condition()), BTreeSet::new(), is_stored.then(Vec::new));
-        let (events, legacy) = (NewEvents::default(), Legacy::Later);
-        Self { app, timers, feed, events, skipped, legacy, uncommitted, failure: None, held: None }
+        let (events, spare, legacy) = (NewEvents::default(), Vec::new(), Legacy::Later);
+        Self { app, timers, feed, events, spare, skipped, legacy, uncommitted, failure: None, held: None }
     }
 
     /// `is_earlier` says that a release up to 2078c7b4 may have written the command.

@@ -27,6 +27,8 @@ const MAX_BYTES: usize = 4 << 20;
 const BATCH_BYTES: usize = 1 << 20;
 /// New events move to the feed when they cost this much, while they are still in the processor's cache.
 const NEW_BYTES: usize = 16 << 10;
+/// A buffer for new events is reused up to this size. So a lone command allocates nothing, and an idle group holds little.
+const KEPT_BYTES: usize = 512;
 /// What an event costs besides its bytes.
 const OVERHEAD: usize = 64;
 
@@ -89,13 +91,25 @@ pub(crate) struct NewEvents {
 }
 
 impl NewEvents {
-    /// Has room for this many short commands, up to a limit.
-    pub(crate) fn with_capacity(commands: usize) -> Self {
+    /// Makes room for this many short commands, up to a limit.
+    #[inline]
+    pub(crate) fn reserve(&mut self, commands: usize) {
         let count = commands.min(NEW_BYTES / 256);
-        Self { heads: Vec::with_capacity(count), changes: Vec::with_capacity(count * 256) }
+        self.heads.reserve(count);
+        self.changes.reserve(count * 256);
+    }
+
+    /// Moves the last events of a batch to the feed.
+    #[inline]
+    pub(crate) fn finish(&mut self, feed: &Feed) {
+        feed.append(self);
+        if self.changes.capacity() > KEPT_BYTES {
+            *self = Self::default();
+        }
     }
 
     /// Adds an event, and moves all to the feed once there are many.
+    #[inline]
     pub(crate) fn push(&mut self, feed: &Feed, index: u64, command: (Format, &[u8]), reply: (Format, &[u8])) {
         let len = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let (start, lens) = (self.changes.len(), [len(command.1), len(reply.1)]);
@@ -215,7 +229,7 @@ impl Feed {
     }
 
     /// Takes new events. Readers learn of them with the next [`Self::advance`].
-    pub(crate) fn append(&self, new: &mut NewEvents) {
+    fn append(&self, new: &mut NewEvents) {
         let mut events = self.lock();
         let limit = events.limit.unwrap_or(MAX_BYTES);
         events.shrink(limit.saturating_sub(new.cost()));

@@ -21,7 +21,7 @@ use crate::codec::{Format, Legacy, Limits, VERSION};
 use crate::database::{Database, owner_note, take_owner};
 use crate::executor::{Executor, unreadable};
 use crate::extension::{Extension, Hosted};
-use crate::feed::{Feed, NewEvents};
+use crate::feed::Feed;
 use crate::guard;
 use crate::query::Queries;
 use crate::reply::{Reply, fenced, read_outcome};
@@ -336,9 +336,9 @@ impl<A: App> Replica<A> {
         if let Some(why) = self.executor.feed.condition().reason() {
             return Err(StoreError::Stalled(why));
         }
-        self.executor.events = NewEvents::with_capacity(commands.len());
+        self.executor.events.reserve(commands.len());
         let executed = self.execute_all(commands, replies, has_callers);
-        self.executor.feed.append(&mut core::mem::take(&mut self.executor.events));
+        self.executor.events.finish(&self.executor.feed);
         self.executor.feed.advance(self.last);
         self.publish_settings();
         // Commit the entries before the stall, so that a replica that waits for its upgrade keeps no transaction open.
@@ -362,7 +362,8 @@ impl<A: App> Replica<A> {
         if !(A::IS_SQL_APP && self.executor.holds_result()) {
             self.app().cannot_apply().map_or(Ok(()), |cause| Err(StoreError::Stalled(cause)))?;
         }
-        let mut outcome = Vec::with_capacity(REPLY_BYTES);
+        let mut outcome = core::mem::take(&mut self.executor.spare);
+        outcome.reserve(REPLY_BYTES);
         let answered = if has_callers { commands.len().min(REPLIES_PER_BUFFER) } else { 0 };
         let mut encoded = BytesMut::with_capacity(answered * REPLY_BYTES);
         for entry in commands {
@@ -373,6 +374,10 @@ impl<A: App> Replica<A> {
             if A::IS_SQL_APP && self.app().logged_settings().is_some_and(Settings::need_commit) {
                 self.commit_changes()?;
             }
+        }
+        if outcome.capacity() <= REPLY_BYTES {
+            outcome.clear();
+            self.executor.spare = outcome;
         }
         self.commit_changes()
     }

@@ -112,7 +112,7 @@ impl<'a> Request<'a> {
     }
 
     pub(crate) fn encode(&self) -> Bytes {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(self.capacity());
         self.append_to(&mut out);
         out.into()
     }

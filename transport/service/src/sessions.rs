@@ -262,7 +262,7 @@ impl Slot {
     }
 }
 
-#[inline]
+#[cfg_attr(not(debug_assertions), inline(always))]
 fn note_change(changed: &mut Option<BTreeMap<u64, (u64, u16)>>, key: u64, slot: (u64, u16)) {
     if let Some(changed) = changed {
         changed.insert(key, slot);

@@ -93,7 +93,7 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(
 }
 
 /// Like [`decode`], and also lists the fields that `T` writes under another name than it reads. Without `finds_renames`, `T` ignores those.
-#[inline]
+#[cfg_attr(not(debug_assertions), inline(always))]
 pub(super) fn decode_with<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     limits: Limits,

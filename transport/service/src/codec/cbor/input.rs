@@ -90,7 +90,7 @@ impl<'de> Input<'de> for Decoder<'de> {
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn known_name(&mut self, names: Names) -> Option<&'static str> {
         let (text, len) = peek_string(unread(self), TEXT)?;
-        let name = names.iter().find(|name| is_same_name(name.as_bytes(), text))?;
+        let name = find_name(names, text)?;
         self.set_position(self.position() + len);
         Some(name)
     }
@@ -99,7 +99,7 @@ impl<'de> Input<'de> for Decoder<'de> {
         visitor.visit_borrowed_str(self.str()?)
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn visit_bytes<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
         visitor.visit_borrowed_bytes(borrow_bytes(self)?)
     }
@@ -141,6 +141,18 @@ fn borrow_bytes<'de>(input: &mut Decoder<'de>) -> Read<&'de [u8]> {
     let Some((content, len)) = peek_string(unread(input), BYTES) else { return Ok(input.bytes()?) };
     input.set_position(input.position() + len);
     Ok(content)
+}
+
+#[cfg_attr(not(debug_assertions), inline(always))]
+fn find_name(mut names: Names, text: &[u8]) -> Option<&'static str> {
+    // `Iterator::find` isn't inlined, and then the names aren't constants.
+    while let [name, others @ ..] = names {
+        if is_same_name(name.as_bytes(), text) {
+            return Some(name);
+        }
+        names = others;
+    }
+    None
 }
 
 /// Compares a name of typical length as two words that may overlap, which is faster than a call of `memcmp`.
@@ -188,8 +200,8 @@ impl<'de> Input<'de> for &mut Window {
 
     fn known_name(&mut self, names: Names) -> Option<&'static str> {
         let (text, len) = peek_string(self.ahead(SCALAR_BYTES), TEXT)?;
-        let name = names.iter().find(|name| is_same_name(name.as_bytes(), text))?;
-        self.take(len).map(|_| *name)
+        let name = find_name(names, text)?;
+        self.take(len).map(|_| name)
     }
 
     fn visit_str<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {

@@ -151,18 +151,27 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn child<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value> {
         self.input.ask_for(self.depth + 1, type_name::<S::Value>());
-        self.nested(|reader| seed.deserialize(reader))
+        self.descend()?;
+        let value = seed.deserialize(&mut *self);
+        self.depth -= 1;
+        value
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Read<T>) -> Read<T> {
+        self.descend()?;
+        let value = read(self);
+        self.depth -= 1;
+        value
+    }
+
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn descend(&mut self) -> Read<()> {
         if self.depth == self.max_depth {
             return Err(CodecError::too_deep(self.max_depth));
         }
         self.depth += 1;
-        let value = read(self);
-        self.depth -= 1;
-        value
+        Ok(())
     }
 
     /// The type of the next item. This is called several times per item, so common types are told from the initial byte (RFC 8949, appendix B).
