@@ -1,4 +1,20 @@
 //! What a node stores about itself, outside its log.
+//!
+//! Each record is a file `identity/NAME.state`. Some exist only once the node has needed them, and stay after they have been cleared.
+//!
+//! | Record | Contents |
+//! |---|---|
+//! | `node`, `format-version` | the node's identity with a recently applied index, and the version of the directory's format |
+//! | `charter`, `cluster-name` | the nodes from which the cluster was bootstrapped, and the cluster's name |
+//! | `lineage`, `outdated` | the progress of this node and its peers, and whether they have refused this directory as an old copy |
+//! | `joining`, `restoring`, `rebuilding` | an unfinished join, restore, or repair of the groups' replicas |
+//! | `database` | that the default group's database names its owner |
+//! | `legacy` | which release has applied the commands of earlier clients, because releases differ in how they read a one-way `rename` |
+//! | `outvoted` | the wrong replicas that haven't been rebuilt yet |
+//! | `address`, `names`, `peers`, `versions` | the node's last address, and the members' host names, addresses and programs |
+//! | `rivals` | the members of another cluster that claims this node's name |
+//!
+//! The node learns the records in the last two rows again, so it treats a damaged one as missing.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -11,6 +11,9 @@
 //!
 //! Earlier releases reject pings and acknowledgements. So a sender pings only if the answer to its hello offers it, and a receiver acknowledges
 //! only after a ping.
+//!
+//! The receiver judges by its own `silence_timeout`, so the node with the longer timeout decides. A working connection is replaced only if TCP
+//! delivers nothing for that whole time. The number of pings and acknowledgements doesn't grow with the number of frames or groups.
 
 use std::net::SocketAddr;
 use std::pin::Pin;

@@ -3,6 +3,8 @@
 //! A comment that is taken for a secret gives every role to whoever guesses it. But a secret may be any text: base64 can begin
 //! with `//` or `--`, and a passphrase consists of words. So a comment marker counts only where random text is very unlikely to
 //! have produced it, and a line that could be either a comment or a passphrase is left to the caller as [`Kind::Sentence`].
+//!
+//! A sentence that stands alone in its file is accepted as a passphrase, with a warning. An instruction such as "do not share this secret" is refused.
 
 /// Makes the next line a secret, whatever it looks like. Earlier releases skip it as a comment.
 pub(super) const PASSPHRASE: &str = "# passphrase";
