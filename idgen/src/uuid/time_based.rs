@@ -92,6 +92,9 @@ impl<W: TimeSource> TimeGenerator<W> {
     /// least used up. Other processes need other nodes, since there are only 1024 groups to choose from. For one process
     /// after another, `restore` guarantees different ones.
     ///
+    /// Use either this function or `restore` for a node, because this one may draw the 16 clock sequences that the store names. Keep the
+    /// default `max_lead`, or the generators can use up all 16 384 clock sequences of the node.
+    ///
     /// # Errors
     /// [`RandomError`].
     pub fn with_node(

@@ -3,6 +3,9 @@
 //! A clock can stand still without knowing it, as in a paused virtual machine. So each write carries a logical summary of the writes of its
 //! key that its node had seen, and a write that may have seen another one counts as the later one. Ages decide only if neither can have
 //! seen the other.
+//!
+//! Each member that passes an age on takes off 0.1 %, because clocks differ in speed. To allow for the delay of messages, a write that waits
+//! for the first sync also beats one that is up to a tenth of a period later.
 
 use core::time::Duration;
 

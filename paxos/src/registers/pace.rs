@@ -3,6 +3,8 @@
 //! No timeout suits both a fast cluster and one whose disks need seconds. So a node that waits for an answer sends pings, which need no disk.
 //! They travel on the same connection as the requests. So an answer to a later ping shows that a request is no longer on its way, and only then
 //! is it repeated: repetitions can't pile up on a slow link. Nothing here affects safety.
+//!
+//! Conflicting writers don't wait for a silent node.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

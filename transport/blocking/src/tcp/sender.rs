@@ -1,4 +1,8 @@
 //! The thread that sends one class of frames to one peer.
+//!
+//! A connection in use is probed once a second, and replaced if the peer doesn't answer within 10 s. If a firewall silently drops the control
+//! connection, that one is replaced about 350 ms after its next probe. The other connections to that peer follow in the same way, and so does any
+//! whose probe is late after 11 s of idleness. A paused peer gets a new connection too. A write into a full socket buffer still waits for 10 s.
 
 use std::io::{self, BufWriter, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
