@@ -1,7 +1,8 @@
 //! The multi-version map.
 //!
 //! Each key points to its latest record, and each record to the one before it. So a current read never touches old versions, and a read
-//! in the past follows as many links as the key has changed since.
+//! in the past follows as many links as the key has changed since. The maps are copy-on-write, so a scan or a snapshot works on a clone, on
+//! another thread.
 //!
 //! A compaction only advances the compacted revision. The leader then frees the old records with *sweep* commands of a bounded size, so that
 //! it never holds up writes, and all replicas still agree on the size of the state.

@@ -1,4 +1,5 @@
 //! Our own messages: the commands in the log, and their replies. They are a stored format, so a number never changes its meaning.
+//! A replica stalls at a command with a field that it doesn't know.
 
 use super::auth::{GrantPermissionRequest, GrantRoleRequest, NameRequest, Permission, RoleRequest};
 use super::cluster::{AlarmRequest, Member};

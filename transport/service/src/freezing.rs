@@ -5,7 +5,7 @@
 //!
 //! A large state is encoded in the background if its sample has a type that is cheap to clone, and no lock or atomic. That attempt fails if the
 //! sample has changed in the meantime, if the rest of the state has a lock, or if the state has to be encoded twice and the results differ.
-//! After such a failure, states of this type are encoded at once.
+//! After such a failure, states of this type are encoded at once. If only the order has differed, they stay in the background, and are checked whole.
 
 use core::any::TypeId;
 use std::collections::BTreeSet;

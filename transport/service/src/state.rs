@@ -28,13 +28,13 @@ use crate::freezing::{Deferred, encode_at_once_from_now_on, freeze};
 /// that the bytes read back, so test [`restore`](Self::restore), for example with `synod::sim`.
 pub trait State: Send + 'static {
     /// Freezes the current state. This must be fast, because no command is applied meanwhile. The result is written out on another
-    /// thread.
+    /// thread. A database leaves out its applied index and its notes.
     ///
     /// # Errors
     /// If the state's own storage fails. The node stops then.
     fn freeze(&self) -> Result<Frozen, StoreError>;
 
-    /// Replaces the state with that of a snapshot.
+    /// Replaces the state with that of a snapshot. A database leaves its transaction open.
     ///
     /// # Errors
     /// If the snapshot can't be read, or the state's own storage fails. The replica retries if it can [roll back](Self::rollback), and otherwise
@@ -42,7 +42,7 @@ pub trait State: Send + 'static {
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError>;
 
     /// For a state in a database: the last `applied` and all notes that [`commit`](Self::commit) has stored. `None` if the state is in
-    /// memory.
+    /// memory, and `Some((0, vec![]))` for a new database.
     ///
     /// # Errors
     /// If the database fails.
@@ -52,7 +52,7 @@ pub trait State: Send + 'static {
 
     /// For a state in a database: ends the transaction with all changes since the last call, after adding `applied` and the notes to
     /// it. A note replaces the one with the same key. The database doesn't have to sync its files, as long as it keeps the order of
-    /// transactions: what gets lost in a crash is applied again.
+    /// transactions: what gets lost in a crash is applied again. Write the notes in their order.
     ///
     /// # Errors
     /// If the database fails. The replica retries if it can [roll back](Self::rollback), and otherwise the node stops.

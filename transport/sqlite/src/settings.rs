@@ -1,7 +1,8 @@
 //! What decides about a command besides its own code: the SQL of the schema and the migrations, and the limits.
 //!
 //! Replicas may run programs that differ in all of these. So a leader writes its own into the log, and every replica uses the latest ones from
-//! there. Until a group's log has the first such entry, commands mean what they meant in release 2078c7b4.
+//! there. Until a group's log has the first such entry, commands mean what they meant in release 2078c7b4: each replica uses its own SQL, has no
+//! limit on steps and no math functions in commands, cascades at `DROP TABLE`, and stalls at `with_max_bytes`.
 //!
 //! ```text
 //!  an entry:  1 │ postcard of (limits, [(version, SQL)])

@@ -1,6 +1,8 @@
 //! Serde's data model in CBOR (RFC 8949). `minicbor` reads and writes the items; `docs/formats.md` has the mapping.
 //!
 //! The mapping is our own because the usual ones lose data: they read `Some(None)` as `None`, and they drop a field that was renamed.
+//! With their default settings, `ciborium` 0.2, `cbor4ii` 1.2, `minicbor-serde` 0.7 and `rmp-serde` 1.3 also fail on an `IpAddr` in a tagged enum,
+//! and `serde_json` on tuples as keys and on infinity. The format is CBOR because its tags can express what is missing.
 
 mod head;
 mod input;
