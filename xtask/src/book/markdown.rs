@@ -6,8 +6,8 @@ use anyhow::Result;
 pub(super) enum Link {
     /// A link with this target.
     To(String),
-    /// The link's text, followed by this path. The book has no pages for directories.
-    Directory(String),
+    /// The link's text, followed by this path. The book has no pages for directories and tools.
+    Path(String),
 }
 
 /// Makes the links of `docs/SUMMARY.md` relative to the repository's root. Also returns their targets, which are the chapters.
@@ -87,8 +87,8 @@ fn rewrite_links(mut rest: &str, link: &mut impl FnMut(&str) -> Result<Link>) ->
             Some((target, _)) if target.contains("::") => text,
             Some((target, _)) => match link(target)? {
                 Link::To(target) => format!("[{text}]({target})"),
-                Link::Directory(path) if text.contains(&path) => text,
-                Link::Directory(path) => format!("{text} (`{path}/`)"),
+                Link::Path(path) if text.contains(path.trim_end_matches('/')) => text,
+                Link::Path(path) => format!("{text} (`{path}`)"),
             },
         };
     }

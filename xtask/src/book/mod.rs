@@ -54,14 +54,17 @@ fn stage_chapter(root: &Path, staged: &Path, chapter: &str) -> Result<()> {
 fn stage_target(root: &Path, staged: &Path, chapter: &str, target: &str) -> Result<Link> {
     let file = target.split_once('#').map_or(target, |(file, _)| file);
     let path = markdown::resolve(chapter, file).filter(|path| root.join(path).exists());
-    let Some(path) = path.filter(|path| !path.ends_with(".md")) else {
+    let Some(path) = path.filter(|path| !path.ends_with(".md") || path.starts_with("xtask/")) else {
         return Ok(Link::To(target.to_owned()));
     };
     let source = root.join(&path);
     if source.join("README.md").exists() {
         Ok(Link::To(format!("{}/README.md", file.trim_end_matches('/'))))
     } else if source.is_dir() {
-        Ok(Link::Directory(path))
+        Ok(Link::Path(format!("{path}/")))
+    } else if path.ends_with(".md") {
+        // The pages of the tools in `xtask` are not chapters.
+        Ok(Link::Path(path))
     } else if path.ends_with(".svg") || path.ends_with(".png") {
         write(&staged.join(path), fs::read(source)?)?;
         Ok(Link::To(target.to_owned()))
@@ -153,6 +156,14 @@ mod tests {
         );
         assert!(staged("raft/src/lib.rs.html").contains("&amp;Vec&lt;u8>"));
         assert_eq!(staged("docs/d.svg"), "<svg/>");
+    }
+
+    #[test]
+    fn pages_of_tools_are_only_named() {
+        let files = [("a.md", "[a](a.md#a) [b](xtask/README.md#b)"), ("xtask/README.md", "")];
+        let (root, staged) = (tree(&files), tree(&[]));
+        stage_chapter(root.path(), staged.path(), "a.md").unwrap();
+        assert_eq!(read(&staged.path().join("a.md")).unwrap(), "[a](a.md#a) b (`xtask/README.md`)");
     }
 
     #[test]
