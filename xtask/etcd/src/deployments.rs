@@ -1,4 +1,6 @@
 //! The configurations and procedures of real deployments of etcd work with only another program.
+//!
+//! The scenario stands in for systemd, and the scripts of Bitnami's image don't run. `--real-etcd` skips the import and the flags of kubeadm 1.34.
 
 mod host;
 mod kubeadm;

@@ -1,4 +1,6 @@
 //! Sends the same seeded requests to three nodes and to a real etcd, and compares all that they answer.
+//!
+//! A gRPC response must also encode to the same bytes after it is decoded, so that a field that our definitions lack can't go unnoticed.
 
 mod auth;
 mod backlog;

@@ -1,4 +1,8 @@
 //! An unmodified control plane of Kubernetes works on three nodes that suffer faults, also after an import from etcd.
+//!
+//! A watch that bypasses the watch cache must have no gap. That cache forgets its events when it lists again, so a watch through it may skip events,
+//! but only after the API server has answered 410 Gone. Compaction is off from the import until the faults are over, because a slow start would
+//! otherwise discard the revisions from before the import.
 
 pub(crate) mod control_plane;
 mod events;

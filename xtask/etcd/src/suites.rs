@@ -1,4 +1,9 @@
 //! The test suites of etcd's Python clients. What passes on etcd must pass on synod-etcd.
+//!
+//! tooz skips 25 of its tests with gRPC, and 24 with JSON. Two tests of python etcd3 are left out because they stop processes by name, and its
+//! `test_user_pwd_auth` fails on both servers because of a wrong import.
+//! On a busy host, `test_get_lock_concurrency_locking_same_lock` of tooz can time out: after a failed attempt, python etcd3's lock watches its key
+//! without a start revision, so it waits forever if the holder releases the lock in between.
 
 mod forward;
 mod pytest;

@@ -1,4 +1,6 @@
 //! Steady writes with compaction and watchers. Memory and latency must not grow.
+//!
+//! The load is 1000 puts per second to 100,000 keys, with four watchers of all keys and a compaction every 10,000 revisions.
 
 use anyhow::{Result, ensure};
 use synod_etcd_check::load::{KEYS, Report, Work};

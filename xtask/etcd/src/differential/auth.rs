@@ -1,4 +1,6 @@
 //! Each identity calls each method on both servers, through gRPC and through the gateway.
+//!
+//! `Downgrade` is left out. For the services Cluster and Maintenance, only errors are compared in full.
 
 mod methods;
 

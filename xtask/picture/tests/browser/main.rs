@@ -1,4 +1,7 @@
 //! `cargo xtask browser`: tests pages in Chromium.
+//!
+//! The tests need Debian's `chromium` and `chromium-driver`. A page must never interpret a trace's text as HTML, load anything, or write to the console.
+//! They don't cover the mouse, touch gestures, layout, contrast, printing, very long runs or other browsers.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
 mod page;
