@@ -161,6 +161,7 @@ impl<A: App> NodeBuilder<A> {
 
     /// Lets this node host [groups](crate::groups) of a kind. `new` returns the state of a new group, which must be the same every time. A
     /// state in a database opens it in [`State::open_in`](crate::State::open_in). Use the same kinds on all nodes.
+    /// The node also calls `new` for temporary states: in a recovery, and to learn which [files](App::FILES) a database has.
     pub fn group_kind<G: App>(mut self, kind: &str, new: impl Fn() -> G + Send + Sync + 'static) -> Self {
         self.spec.extras.kinds.insert(kind.to_owned(), Arc::new(Kind::of(new)));
         self

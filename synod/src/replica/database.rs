@@ -70,6 +70,7 @@ impl Unchecked {
 
     /// For a throwaway state: the entries of its directory after a commit, because some databases create their files only then.
     pub(crate) fn into_files(mut self) -> Result<Vec<String>, StartError> {
+        self.origin()?.map_or(Ok(()), |origin| origin.require(None))?;
         (self.app.claim)(&mut self.service, b"scratch", false)?;
         let names = self.service.slot.as_ref().map_or(Ok(Vec::new()), Slot::names);
         names.map_err(StartError::files("list the files of a database"))

@@ -24,6 +24,7 @@ use synod_wal::private;
 
 use super::{own_files, quarantine};
 use crate::base::environment::Environment;
+use crate::base::error::StartError;
 use crate::base::message::catalog_change::Key;
 use crate::base::os;
 
@@ -32,7 +33,8 @@ const DEFAULT: &str = "default";
 const SCRATCH: &str = ".scratch";
 
 /// Returns the [files](synod_service::App::FILES) of each kind of group. It may use the scratch directory of this replica.
-pub(crate) type FilesOfKinds = dyn Fn(&Arc<Databases>, Key) -> Vec<Vec<String>> + Send + Sync;
+pub(crate) type FilesOfKinds =
+    dyn Fn(&Arc<Databases>, Key) -> Vec<Result<Vec<String>, StartError>> + Send + Sync;
 
 /// The databases of one node.
 #[derive(Debug)]
@@ -141,8 +143,17 @@ impl Databases {
         if self.groups().contains(&key) {
             let directory = self.root.join(name(Key(key)));
             if directory.try_exists()? {
-                let found = quarantine::names(&directory)?;
-                erase_only(&directory, &own_files::select(&found, &kinds(self, Key(key))))?;
+                let (found, kinds) = (quarantine::names(&directory)?, kinds(self, Key(key)));
+                let own = own_files::select(&found, &Vec::from_iter(kinds.iter().flatten().cloned()));
+                // It may be the database of a kind whose files are unknown, for example on a full disk. The caller tries again.
+                if let Some(error) =
+                    kinds.into_iter().find_map(Result::err).filter(|_| own.is_empty() && !found.is_empty())
+                {
+                    return Err(io::Error::other(format!(
+                        "cannot list the files of an empty database: {error}"
+                    )));
+                }
+                erase_only(&directory, &own)?;
             }
             self.groups().remove(&key);
         }
@@ -319,6 +330,18 @@ fn erase_or_warn(directory: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_removal_waits_until_the_files_of_the_database_are_known() {
+        let (root, key) = (tempfile::tempdir().unwrap(), Key::new(1, 1));
+        let databases = Databases::in_directory(root.path());
+        let slot = databases.of_group(key);
+        fs::create_dir_all(slot.path.join("own")).and_then(|()| slot.mark_used()).unwrap();
+        assert!(databases.remove_group(key.0, &|_, _| vec![Err(StartError::Random)]).is_err());
+        assert_eq!(slot.names().unwrap(), ["own"]);
+        databases.remove_group(key.0, &|_, _| vec![Err(StartError::Random), Ok(vec!["own".into()])]).unwrap();
+        assert!(quarantine::names(&databases.root).unwrap().is_empty());
+    }
 
     #[test]
     fn no_name_reaches_outside_of_its_directory() {

@@ -102,16 +102,9 @@ impl Kind {
     }
 }
 
-/// Leaves out a kind whose files are unknown, so that they are kept.
 pub(super) fn files_of(kinds: &Kinds) -> Arc<FilesOfKinds> {
     let kinds = kinds.clone();
-    Arc::new(move |databases, key| {
-        let files = |(name, kind): (&String, &Arc<Kind>)| {
-            let warn = |error: &StartError| tracing::warn!(%error, kind = name, "cannot list the files of an empty database");
-            kind.files(databases, key).inspect_err(warn).ok()
-        };
-        kinds.iter().filter_map(files).collect()
-    })
+    Arc::new(move |databases, key| kinds.values().map(|kind| kind.files(databases, key)).collect())
 }
 
 /// Switches a new state to CBOR. No release that writes postcard has groups.
