@@ -67,6 +67,8 @@ async fn a_leader_that_differs_from_the_majority_is_rebuilt_and_so_is_its_snapsh
         let mut nodes = start_all(3, &build).await;
         let groups = nodes[0].groups();
         groups.create("a", GroupSpec::new("sum").protocol(protocol)).await.unwrap();
+        let is_complete = async || nodes[0].admin().redundancy().await.is_ok_and(|it| it.at_risk.is_empty());
+        Wait::DEFAULT.until_async(is_complete).await;
         let leader = match group {
             Some(name) => groups.leader(name).await.unwrap(),
             None => nodes[0].admin().overview().await.unwrap().leader,
@@ -74,6 +76,11 @@ async fn a_leader_that_differs_from_the_majority_is_rebuilt_and_so_is_its_snapsh
         let wrong = nodes.iter().position(|it| it.identity().id.get() == leader).unwrap();
         errors[wrong].store(1000, Relaxed);
         client(&nodes[wrong], group).await.call(&1).await.unwrap();
+        // The snapshot purges the log, so a follower that lacked the entry would get the wrong state, and give it a majority.
+        for at in (0..3).filter(|at| *at != wrong) {
+            let follower = client(&nodes[at], group).await;
+            Wait::DEFAULT.until_async(async || follower.query_stale(&0).await == Ok(1)).await;
+        }
         // This fails if the replica has been found out already.
         drop(nodes[0].admin().snapshot(leader).await);
 
