@@ -55,6 +55,7 @@ struct Watch {
     begun: Instant,
     looked: Instant,
     free_bytes: u64,
+    written_bytes: Option<u64>,
 }
 
 impl Trial {
@@ -81,9 +82,14 @@ impl Trial {
         }
         let directory = self.database.parent().unwrap_or(&self.database);
         let (now, free_bytes) = (Instant::now(), fs4::available_space(directory)?);
-        let watch = self.watch.get_or_insert(Watch { begun: now, looked: now, free_bytes });
+        let watch = self.watch.get_or_insert_with(|| Watch {
+            begun: now,
+            looked: now,
+            free_bytes,
+            written_bytes: written_bytes(),
+        });
         watch.looked = now;
-        if free_bytes < watch.free_bytes / 2 {
+        if watch.has_taken_half(free_bytes) {
             return Err(no_room());
         }
         if now - watch.begun > self.max_duration {
@@ -96,8 +102,43 @@ impl Trial {
     }
 }
 
+impl Watch {
+    /// A snapshot may have taken the space instead. A command that has written far less than what remains isn't blamed for that.
+    fn has_taken_half(&self, free_bytes: u64) -> bool {
+        let own_bytes = || written_bytes()?.checked_sub(self.written_bytes?);
+        free_bytes < self.free_bytes / 2 && own_bytes().is_none_or(|own| own > free_bytes / 2)
+    }
+}
+
+/// How much this thread has written, also to temporary files. Only Linux tells that.
+fn written_bytes() -> Option<u64> {
+    let counters =
+        cfg!(target_os = "linux").then(|| std::fs::read_to_string("/proc/thread-self/io"))?.ok()?;
+    let bytes = counters.lines().find_map(|line| line.strip_prefix("wchar: "))?.parse().ok()?;
+    // A sandbox may report zero for all counters.
+    Some(bytes).filter(|bytes| *bytes > 0)
+}
+
 pub(crate) fn no_room() -> Error {
     Error::refused(
         "the SQL needs more than half of the leader's free disk space; end its recursion, split it up, or free space",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_is_blamed_only_for_the_space_that_its_thread_may_have_taken() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let write = || std::fs::write(&file, vec![1; 100_000]).unwrap();
+        write();
+        let now = Instant::now();
+        let watch = Watch { begun: now, looked: now, free_bytes: 150_000, written_bytes: written_bytes() };
+        std::thread::scope(|scope| scope.spawn(write).join().unwrap());
+        assert_eq!(watch.has_taken_half(50_000), watch.written_bytes.is_none());
+        write();
+        assert!(watch.has_taken_half(50_000) && !watch.has_taken_half(75_000));
+    }
 }
