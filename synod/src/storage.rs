@@ -22,6 +22,7 @@ pub(crate) mod recovery;
 pub(crate) mod scrub;
 mod slow;
 mod snapshots;
+pub(crate) mod sources;
 mod state;
 mod volume;
 

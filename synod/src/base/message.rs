@@ -135,6 +135,8 @@ pub(crate) enum ReplicaRequest {
     Compare,
     /// If this entry is applied, propose a verdict that accepts its command.
     Accept { index: u64 },
+    /// Return the member from which the state is an unconfirmed copy, if any, in CBOR.
+    Source,
 }
 
 impl Request {

@@ -24,6 +24,7 @@ use crate::base::environment::Environment;
 use crate::base::message::health::DEFAULT_GROUP;
 use crate::base::protocol::{Protocol, ProtocolTag};
 use crate::storage::meter::{LogMeter, MeteredLog};
+use crate::storage::sources::Sources;
 use crate::storage::{Log, Snapshots};
 
 /// Runs a replica.
@@ -47,6 +48,7 @@ pub(crate) struct Common {
     /// Raised by a replica whose read meets damage.
     pub(crate) alarm: Arc<Notify>,
     pub(crate) clock: Arc<Clock>,
+    pub(crate) sources: Arc<Sources>,
     pub(crate) environment: Environment,
 }
 
@@ -120,7 +122,7 @@ fn drive<L: ReplicatedLog<History> + Send + 'static, M: Runs<L> + Send + 'static
     let stored =
         Stored::new(group, (&mut log, &mut snapshots), config.keep_entries, Arc::clone(&common.alarm));
     let meter = ProtocolMeter::new(Arc::clone(metered), group == DEFAULT_GROUP);
-    let machine = Observed::new(machine, observer, meter, Arc::clone(&stored));
+    let machine = Observed::new(machine, observer, meter, Arc::clone(&stored), Arc::clone(&common.sources));
     let (view, mut host) = (machine.view.subscribe(), Host::new(machine, log, service.applied()));
     if let Some(trace) = trace {
         host.record_to(Box::new(trace));

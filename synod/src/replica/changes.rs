@@ -28,6 +28,7 @@ use super::steps::{Goal, Step, voters};
 use super::upkeep::compaction::LocalReplica;
 use crate::base::error::OperationError;
 use crate::net::rpc::{Roster, Target};
+use crate::storage::sources::Sources;
 
 /// How long the status may lag behind the protocol.
 const STATUS_DELAY: Duration = Duration::from_millis(100);
@@ -66,6 +67,7 @@ pub(crate) struct Changes {
     pub(crate) names: Names,
     pub(crate) priorities: Priorities,
     pub(crate) clock: Arc<Clock>,
+    pub(crate) sources: Arc<Sources>,
     /// Unset for a bare `Service`, which has no other groups.
     pub(crate) guard: OnceLock<Weak<dyn Guard>>,
 }

@@ -31,6 +31,7 @@ use crate::net::rpc::{
     Description, InitialCluster, MemberStatus, NodeStatus, Overview, Request, Response, Rpc, Stage, Target,
 };
 use crate::storage::record::NodeIdentity;
+use crate::storage::sources::Source;
 
 /// This node's running replica of the default group. The node stops when this and all clones of its handle are dropped.
 pub(crate) struct DefaultReplica {
@@ -315,6 +316,10 @@ impl Serve for DefaultReplica {
 
     fn health(&self) -> &LocalHealth {
         &self.changes.health
+    }
+
+    fn source(&self) -> Option<Source> {
+        self.changes.sources.get((self.changes.replica.stored.group, self.identity.id.get()))
     }
 
     fn redirect(&self, leader: Option<NodeId>) -> Response {

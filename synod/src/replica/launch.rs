@@ -53,6 +53,7 @@ use crate::storage::directory::{Directory, Parts};
 use crate::storage::meter::MeteredLog;
 use crate::storage::owner::Origin;
 use crate::storage::record::{HostNames, NodeIdentity, SharedRecord};
+use crate::storage::sources::Sources;
 use crate::storage::{Monitor, Threads};
 
 /// How long a node waits for its own name to appear. An orchestrator may publish it only once the process runs.
@@ -194,23 +195,34 @@ impl BoundNode {
                 Lineage::load(&parts.record.identity)?,
                 parts.record.name_cluster(name.or(parts.is_unused.then(String::new)))?,
             );
-            Ok((parts, trace.transpose()?, peers))
+            Ok((Sources::load(&parts.record)?, parts, trace.transpose()?, peers))
         };
-        let (parts, trace, (names, initial_cluster, lineage, name)) = self.environment.blocking(open).await?;
+        let (sources, parts, trace, (names, initial_cluster, lineage, name)) =
+            self.environment.blocking(open).await?;
         self.options.cluster_name = name;
         parts.monitor.volume.fit(&mut self.options);
         let tcp = self.tcp_options(identity, (store, incarnation), &lineage);
         let network =
             TcpTransport::bind_on(self.endpoint.ports().channel(Channel::Consensus), tcp.clone()).await?;
-        Ok(self.drive(Setup { identity, parts, names, initial_cluster, tcp, network, service, trace })?)
+        Ok(self.drive(Setup {
+            identity,
+            parts,
+            names,
+            initial_cluster,
+            tcp,
+            network,
+            service,
+            trace,
+            sources,
+        })?)
     }
 
     fn drive(&self, setup: Setup) -> Result<Assembled, RestoreError> {
-        let Setup { identity, parts, names, initial_cluster, tcp, network, service, trace } = setup;
+        let Setup { identity, parts, names, initial_cluster, tcp, network, service, trace, sources } = setup;
         let Parts { mut log, mut snapshots, summary, record, monitor, is_unused } = parts;
         let (options, store, incarnation) = (&self.options, record.store(), record.identity.incarnation);
         let (id, peers, (advisor, advice)) = (identity.id, network.peers(), watch::channel(Vec::new()));
-        let common = self.common(identity, record.sentinel.as_deref().and_then(Path::parent));
+        let common = self.common(identity, record.sentinel.as_deref().and_then(Path::parent), sources);
         snapshots.max_bytes = options.max_snapshot_bytes;
         let threads = take(&mut log.threads.0).into_iter().chain(take(&mut snapshots.threads.0)).collect();
         let blueprint = Blueprint {
@@ -266,13 +278,14 @@ impl BoundNode {
         Ok(Assembled { group, driver, threads, record, is_unused, tcp, monitor })
     }
 
-    fn common(&self, identity: NodeIdentity, directory: Option<&Path>) -> Common {
+    fn common(&self, identity: NodeIdentity, directory: Option<&Path>, sources: Arc<Sources>) -> Common {
         Common {
             driver: self.options.driver,
             workers: None,
             metered: MeteredLog::new(metrics::labels(identity), directory),
             alarm: Arc::default(),
             clock: Clock::new(self.environment.clone()),
+            sources,
             environment: self.environment.clone(),
         }
     }
@@ -300,6 +313,7 @@ impl BoundNode {
             names,
             priorities: self.priorities(identity),
             clock: common.clock,
+            sources: common.sources,
             guard: OnceLock::new(),
         }
     }
@@ -453,4 +467,5 @@ struct Setup {
     network: TcpTransport,
     service: AnyService,
     trace: Option<ToFile>,
+    sources: Arc<Sources>,
 }

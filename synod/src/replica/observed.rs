@@ -20,6 +20,7 @@ use tokio::sync::watch;
 
 use super::metrics::meter::ProtocolMeter;
 use super::stored::Stored;
+use crate::storage::sources::{Source, Sources};
 
 type Told = News<Configuration, ChangeError>;
 
@@ -129,6 +130,7 @@ pub(super) struct Observed<L, M> {
     observer: Box<dyn Observer>,
     meter: ProtocolMeter,
     stored: Arc<Stored>,
+    sources: Arc<Sources>,
     protocol: PhantomData<L>,
 }
 
@@ -138,14 +140,32 @@ impl<L: ReplicatedLog<History>, M: Runs<L>> Observed<L, M> {
         observer: Box<dyn Observer>,
         meter: ProtocolMeter,
         stored: Arc<Stored>,
+        sources: Arc<Sources>,
     ) -> Self {
         let ((at, members), standing) = (machine.protocol().0.history().latest(), Standing::default());
         let view =
             watch::Sender::new(View { members: (at, members.clone()), matched: BTreeMap::new(), standing });
-        let mut this =
-            Self { machine, view, shown: (at, standing), observer, meter, stored, protocol: PhantomData };
+        let mut this = Self {
+            machine,
+            view,
+            shown: (at, standing),
+            observer,
+            meter,
+            stored,
+            sources,
+            protocol: PhantomData,
+        };
         this.show(Trigger::Start, true);
         this
+    }
+
+    /// This begins with the first chunk, so that the source is usually durable before the snapshot is.
+    #[cold]
+    fn note_source(&mut self, from: NodeId, index: LogIndex) {
+        if index > self.machine.protocol().0.commit() {
+            let seat = (self.stored.group, self.machine.id().get());
+            self.sources.set(seat, Source { member: from.get(), index: index.get() });
+        }
     }
 
     fn show(&mut self, trigger: Trigger, has_news: bool) {
@@ -234,9 +254,10 @@ impl<L: ReplicatedLog<History>, M: Runs<L>> Machine for Observed<L, M> {
         let trigger = match &input {
             Input::Wake => Trigger::Timer(now),
             Input::Persisted(_) => Trigger::Receipt,
-            Input::Message { message, .. } => {
-                message.chunk().map_or(Trigger::Other, |it| Trigger::Chunk(it.offset))
-            }
+            Input::Message { from, message, .. } => message.chunk().map_or(Trigger::Other, |chunk| {
+                self.note_source(*from, chunk.snapshot.at.index);
+                Trigger::Chunk(chunk.offset)
+            }),
             _ => Trigger::Other,
         };
         if let Input::Snapshot { snapshot, .. } = &input {

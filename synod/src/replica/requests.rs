@@ -13,6 +13,7 @@ use super::health::LocalHealth;
 use super::queries::QueryPlaces;
 use crate::base::message::ReplicaRequest;
 use crate::net::rpc::Response;
+use crate::storage::sources::Source;
 
 /// How long a watch waits for a change before it gets an empty batch.
 const LONG_POLL: Duration = Duration::from_secs(1);
@@ -24,6 +25,8 @@ pub(crate) trait Serve: Sync {
     fn handle(&self) -> &Handle<AnyService>;
 
     fn health(&self) -> &LocalHealth;
+
+    fn source(&self) -> Option<Source>;
 
     /// The response that sends a client to this member, or says that there is no leader.
     fn redirect(&self, leader: Option<NodeId>) -> Response;
@@ -120,6 +123,7 @@ pub(crate) trait Serve: Sync {
             (ReplicaRequest::NewestChecksum, Some(digests)) => digests
                 .newest()
                 .map_or_else(|| Response::NotDone("there is no checksum".to_owned()), Response::cbor),
+            (ReplicaRequest::Source, Some(_)) => Response::cbor(self.source()),
             (ReplicaRequest::Compare, Some(_)) => self.propose(check_request()).await,
             (ReplicaRequest::Accept { index }, Some(_)) => {
                 match self.handle().status().applied_index.get() >= index {

@@ -32,6 +32,7 @@ use super::outvoted::Outvoted;
 use super::owner::{Expected, Owner};
 use super::record::{NodeIdentity, NodeRecord};
 use super::recovery::{RecoveryOptions, Replay, first_snapshot, successor};
+use super::sources::Sources;
 use super::{Location, Log, Monitor, Snapshots, Storage, Stores};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
@@ -92,6 +93,7 @@ impl Directory {
         directory.record.initial_cluster()?;
         directory.record.legacy()?;
         Outvoted::load(&directory.record)?;
+        Sources::load(&directory.record)?;
         Lineage::load(&directory.record.identity)?;
         if directory.record.node_identity.is_some() {
             directory.verify(location)?;

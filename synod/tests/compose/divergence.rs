@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use synod::groups::GroupSpec;
 use synod::service::{Frozen, StoreError};
 use synod::testing::MemoryNetwork;
-use synod::{App, Client, Node, Replica, State};
+use synod::{App, Client, Node, NodeBuilder, Protocol, Replica, State};
 use synod_kit::Wait;
 
 use super::{PROTOCOLS, quick};
@@ -41,48 +41,114 @@ fn incidents(hosts: &Hosts, at: usize) -> usize {
     hosts.path(at).join("damaged").read_dir().map_or(0, Iterator::count)
 }
 
-async fn client(node: &Node<Replica<Sum>>, group: Option<&str>) -> Client<Sum> {
-    match group {
-        Some(name) => node.groups().open(name).await.unwrap(),
-        None => node.client(),
+/// Three nodes, each with a replica of the default group and of one other.
+struct Sums {
+    hosts: Hosts,
+    errors: [Arc<AtomicU64>; 3],
+    nodes: Vec<Node<Replica<Sum>>>,
+    /// The group under test. `None` for the default group.
+    group: Option<&'static str>,
+}
+
+impl Sums {
+    async fn start((protocol, group): (Protocol, Option<&'static str>), compare_every: Duration) -> Self {
+        let hosts = Hosts::on_disk(&MemoryNetwork::new(), move |it| {
+            quick(it);
+            (it.protocol, it.compare_every) = (protocol, compare_every);
+        });
+        let mut this = Self { hosts, errors: Default::default(), nodes: Vec::new(), group };
+        this.nodes = start_all(3, &|at| this.builder(at)).await;
+        let node = &this.nodes[0];
+        node.groups().create("a", GroupSpec::new("sum").protocol(protocol)).await.unwrap();
+        let is_complete = async || node.admin().redundancy().await.is_ok_and(|it| it.at_risk.is_empty());
+        Wait::DEFAULT.until_async(is_complete).await;
+        this
     }
+
+    fn builder(&self, at: usize) -> NodeBuilder<Sum> {
+        let error = Arc::clone(&self.errors[at]);
+        let new = move || Sum { sum: 0, error: Arc::clone(&error) };
+        self.hosts.builder(at, new()).group_kind("sum", new)
+    }
+
+    async fn restart(&mut self, at: usize) {
+        self.nodes[at].stop().await;
+        self.nodes[at] = self.builder(at).start(self.hosts.entry(at)).await.unwrap();
+    }
+
+    /// The leader's host, and those of the followers.
+    async fn roles(&self) -> [usize; 3] {
+        let leader = match self.group {
+            Some(name) => self.nodes[0].groups().leader(name).await.unwrap(),
+            None => self.nodes[0].admin().overview().await.unwrap().leader,
+        };
+        let at = self.nodes.iter().position(|it| it.identity().id.get() == leader).unwrap();
+        [at, (at + 1) % 3, (at + 2) % 3]
+    }
+
+    async fn client(&self, at: usize) -> Client<Sum> {
+        match self.group {
+            Some(name) => self.nodes[at].groups().open(name).await.unwrap(),
+            None => self.nodes[at].client(),
+        }
+    }
+
+    /// Adds 1, and on this host 1001.
+    async fn miscount(&self, at: usize) {
+        self.errors[at].store(1000, Relaxed);
+        self.client(at).await.call(&1).await.unwrap();
+    }
+
+    async fn await_sum(&self, at: usize, sum: u64) {
+        let client = self.client(at).await;
+        Wait::DEFAULT.until_async(async || client.query_stale(&0).await == Ok(sum)).await;
+    }
+
+    /// Lets the host take snapshots, and purge its logs.
+    async fn purge(&self, at: usize) -> bool {
+        self.nodes[at].admin().snapshot(self.nodes[at].identity().id.get()).await.is_ok()
+    }
+
+    /// Stops a follower, and waits until the leader queues no more entries for it.
+    async fn leave_behind(&self, follower: usize, leader: usize) {
+        self.nodes[follower].stop().await;
+        self.client(leader).await.call(&0).await.unwrap();
+        assert!(self.purge(leader).await);
+        tokio::time::sleep(OFTEN * 3).await;
+    }
+
+    fn incidents(&self) -> usize {
+        (0..3).map(|at| incidents(&self.hosts, at)).sum()
+    }
+
+    async fn stop(self) {
+        for node in &self.nodes {
+            node.stop().await;
+        }
+    }
+}
+
+const OFTEN: Duration = Duration::from_millis(400);
+
+fn all_groups() -> impl Iterator<Item = (Protocol, Option<&'static str>)> {
+    PROTOCOLS.into_iter().flat_map(|it| [(it, None), (it, Some("a"))])
 }
 
 #[synod_slow::slow]
 #[tokio::test]
 async fn a_leader_that_differs_from_the_majority_is_rebuilt_and_so_is_its_snapshot() {
-    for (protocol, group) in PROTOCOLS.into_iter().flat_map(|it| [(it, None), (it, Some("a"))]) {
+    for group in all_groups() {
         let recorder = PrometheusBuilder::new().build_recorder();
         let _installed = metrics::set_default_local_recorder(&recorder);
-        let hosts = Hosts::on_disk(&MemoryNetwork::new(), move |it| {
-            quick(it);
-            (it.protocol, it.compare_every) = (protocol, Duration::from_secs(2));
-        });
-        let errors: [Arc<AtomicU64>; 3] = Default::default();
-        let build = |at: usize| {
-            let error = Arc::clone(&errors[at]);
-            let new = move || Sum { sum: 0, error: Arc::clone(&error) };
-            hosts.builder(at, new()).group_kind("sum", new)
-        };
-        let mut nodes = start_all(3, &build).await;
-        let groups = nodes[0].groups();
-        groups.create("a", GroupSpec::new("sum").protocol(protocol)).await.unwrap();
-        let is_complete = async || nodes[0].admin().redundancy().await.is_ok_and(|it| it.at_risk.is_empty());
-        Wait::DEFAULT.until_async(is_complete).await;
-        let leader = match group {
-            Some(name) => groups.leader(name).await.unwrap(),
-            None => nodes[0].admin().overview().await.unwrap().leader,
-        };
-        let wrong = nodes.iter().position(|it| it.identity().id.get() == leader).unwrap();
-        errors[wrong].store(1000, Relaxed);
-        client(&nodes[wrong], group).await.call(&1).await.unwrap();
-        // The snapshot purges the log, so a follower that lacked the entry would get the wrong state, and give it a majority.
-        for at in (0..3).filter(|at| *at != wrong) {
-            let follower = client(&nodes[at], group).await;
-            Wait::DEFAULT.until_async(async || follower.query_stale(&0).await == Ok(1)).await;
+        let mut sums = Sums::start(group, Duration::from_secs(2)).await;
+        let [wrong, followers @ ..] = sums.roles().await;
+        sums.miscount(wrong).await;
+        // A follower that lacked the entry would get the wrong state with the snapshot.
+        for at in followers {
+            sums.await_sum(at, 1).await;
         }
         // This fails if the replica has been found out already.
-        drop(nodes[0].admin().snapshot(leader).await);
+        sums.purge(wrong).await;
 
         let rebuilds = || {
             let text = recorder.handle().render();
@@ -91,21 +157,77 @@ async fn a_leader_that_differs_from_the_majority_is_rebuilt_and_so_is_its_snapsh
                 .count()
         };
         for _ in 0..2 {
-            let (node, own) = (&nodes[wrong], client(&nodes[wrong], group).await);
+            let (node, own) = (&sums.nodes[wrong], sums.client(wrong).await);
             let is_rebuilt = async || {
                 let is_right = node.check_ready().await.is_ok() && own.query_stale(&0).await == Ok(1);
-                is_right && incidents(&hosts, wrong) > 0 && rebuilds() > 0
+                is_right && incidents(&sums.hosts, wrong) > 0 && rebuilds() > 0
             };
             Wait::DEFAULT.until_async(is_rebuilt).await;
-            node.stop().await;
-            nodes[wrong] = build(wrong).start(hosts.entry(wrong)).await.unwrap();
+            sums.restart(wrong).await;
         }
-        assert_eq!((0..3).map(|at| incidents(&hosts, at)).sum::<usize>(), 1);
-        assert_eq!(rebuilds(), 1);
-        for node in &nodes {
-            node.stop().await;
-        }
+        assert_eq!((sums.incidents(), rebuilds()), (1, 1));
+        sums.stop().await;
     }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_leader_and_a_copy_of_its_state_outvote_nobody() {
+    for group in all_groups() {
+        let mut sums = Sums::start(group, OFTEN).await;
+        let [wrong, copy, right] = sums.roles().await;
+        sums.leave_behind(copy, wrong).await;
+        sums.miscount(wrong).await;
+        sums.await_sum(right, 1).await;
+        assert!(sums.purge(wrong).await);
+        // The second time, the copy restores the state from its own disk.
+        for _ in 0..2 {
+            sums.restart(copy).await;
+            sums.await_sum(copy, 1001).await;
+            sums.client(wrong).await.call(&0).await.unwrap();
+            tokio::time::sleep(OFTEN * 6).await;
+            assert_eq!((sums.incidents(), sums.client(right).await.query_stale(&0).await), (0, Ok(1)));
+        }
+        assert!(sums.group.is_some() || sums.nodes[right].diverged().await.unwrap().is_some());
+        sums.stop().await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_copy_counts_once_a_comparison_has_confirmed_it() {
+    let mut sums = Sums::start((Protocol::Raft, None), OFTEN).await;
+    let [leader, copy, wrong] = sums.roles().await;
+    sums.leave_behind(copy, leader).await;
+    sums.client(leader).await.call(&1).await.unwrap();
+    assert!(sums.purge(leader).await);
+    sums.restart(copy).await;
+    sums.await_sum(copy, 1).await;
+    tokio::time::sleep(OFTEN * 6).await;
+    sums.miscount(wrong).await;
+    sums.await_sum(wrong, 2).await;
+    Wait::DEFAULT.until_async(async || incidents(&sums.hosts, wrong) == 1).await;
+    sums.stop().await;
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn an_idle_group_that_differs_during_an_upgrade_is_rebuilt_after_it() {
+    let sums = Sums::start((Protocol::Raft, Some("a")), OFTEN).await;
+    let other = sums.hosts.builder(3, Sum::default()).group_kind("new", Sum::default);
+    let other = other.start(sums.hosts.entry(3)).await.unwrap();
+    let [_, wrong, _] = sums.roles().await;
+    sums.miscount(wrong).await;
+    sums.await_sum(wrong, 1001).await;
+    // Meanwhile, the group has had its last comparison.
+    tokio::time::sleep(OFTEN * 12).await;
+    assert_eq!(sums.incidents(), 0);
+
+    sums.nodes[0].admin().remove(other.identity().id.get()).await.unwrap();
+    Wait::DEFAULT.until_async(async || incidents(&sums.hosts, wrong) == 1).await;
+    sums.await_sum(wrong, 1).await;
+    other.stop().await;
+    sums.stop().await;
 }
 
 /// Equal states, of which one writes another snapshot.

@@ -195,6 +195,7 @@ async fn factory(
         metered: stores.metered_log(labels(host.identity)),
         alarm: Arc::default(),
         clock: Arc::clone(&node.group.changes.clock),
+        sources: Arc::clone(&node.group.changes.sources),
         environment: node.environment.clone(),
     };
     node.group.changes.health.watch_log(Arc::clone(&common.metered));

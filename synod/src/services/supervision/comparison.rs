@@ -2,8 +2,9 @@
 //!
 //! Each replica asks the voters for their checksums after the same entry, and judges only itself. It is wrong if a majority agrees on another
 //! checksum. Those replicas go on, so this never stalls a quorum, even if the application isn't deterministic.
+//! A replica and the [unconfirmed copies](crate::storage::sources) of its state are one witness, and one witness never outvotes another.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use synod_service::internal::{Digest, check_request};
@@ -16,6 +17,7 @@ use crate::base::quorum::is_majority;
 use crate::base::retry::Retry;
 use crate::net::rpc::{Request, Response, Rpc as _};
 use crate::storage::outvoted::verdict;
+use crate::storage::sources::{Seat, Source};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 /// How long a replica waits for the checksums of the others. One that has restarted meanwhile never has its checksum.
@@ -26,7 +28,8 @@ const EARLY_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(PartialEq, Eq, Debug)]
 enum Finding {
     Right,
-    Wrong,
+    /// A majority has this checksum instead.
+    Wrong(Digest),
     Open,
 }
 
@@ -40,29 +43,89 @@ impl Supervised {
         loop {
             let voters = self.siblings.voters();
             let missing = Vec::from_iter(voters.iter().copied().filter(|id| !answers.contains_key(id)));
-            let is_final = missing.is_empty() || begun.elapsed() > PATIENCE;
+            let mut is_final = missing.is_empty();
             answers.extend(self.checksums(missing, ReplicaRequest::Checksum { index }).await);
             let known = Vec::from_iter(voters.iter().filter_map(|id| answers.get(id)?.as_ref()));
             match judge(own, &known, voters.len()) {
                 // An earlier release doesn't find out that it is wrong, so a difference from such a leader must still be reported.
                 Finding::Right if answers.values().any(Option::is_none) => return,
-                Finding::Right => return digests.confirm(index),
-                // Programs with other types may hash the same state differently.
-                Finding::Wrong if digests.are_conclusive() && node.versions.are_equal(&node.changes) => {
-                    return self.condition.outvote(verdict(&format!("after entry {index}")));
+                Finding::Right => {
+                    digests.confirm(index);
+                    if known.iter().filter(|it| own.matches(it) == Some(true)).count() == voters.len() {
+                        node.changes.sources.confirm(self.seat(), index);
+                    }
+                    // Only a copy needs the answers of all voters.
+                    if node.changes.sources.get(self.seat()).is_none() {
+                        return;
+                    }
                 }
-                Finding::Wrong => digests.report(index),
+                Finding::Wrong(_) if !digests.are_conclusive() => digests.report(index),
+                // Programs with other types may hash the same state differently.
+                Finding::Wrong(_) if !node.versions.are_equal(&node.changes) => {
+                    digests.report(index);
+                    return self.compare_after_upgrade().await;
+                }
+                Finding::Wrong(other) => {
+                    let agree = |id: &NodeId| {
+                        answers.get(id).and_then(|it| other.matches(it.as_ref()?)) == Some(true)
+                    };
+                    // Another program's write to the database counts as the second witness.
+                    let was_written = !self.replica.stored.may_compare_early(PATIENCE);
+                    let are_independent =
+                        self.are_independent(voters.into_iter().filter(agree).collect()).await;
+                    if was_written || are_independent == Some(true) {
+                        return self.condition.outvote(verdict(&format!("after entry {index}")));
+                    }
+                    digests.report(index);
+                    is_final &= are_independent.is_some();
+                }
                 Finding::Open => {}
             }
             let due = Instant::now() + pause;
             while Instant::now() < due {
-                if is_final || self.condition.is_wrong() || self.condition.is_suspect() || digests.has_new() {
+                if is_final || begun.elapsed() > PATIENCE || self.has_news() {
                     return;
                 }
                 sleep(pause.min(self.tick())).await;
             }
             pause = LONGEST_PAUSE.min(pause * 2);
         }
+    }
+
+    /// Asks for a comparison once all members run the same program. An idle group would have none until its next command.
+    async fn compare_after_upgrade(&self) {
+        let node = &self.supervisor.node;
+        while !self.has_news() {
+            if node.versions.are_equal(&node.changes)
+                && matches!(self.begin_comparison().await, Response::Done(_))
+            {
+                return;
+            }
+            sleep(self.tick()).await;
+        }
+    }
+
+    fn has_news(&self) -> bool {
+        self.condition.is_wrong() || self.condition.is_suspect() || self.condition.digests().has_new()
+    }
+
+    fn seat(&self) -> Seat {
+        (self.group(), self.siblings.own.get())
+    }
+
+    /// Whether at least two of these voters have reached their state independently. `None` if one doesn't answer.
+    async fn are_independent(&self, voters: Vec<NodeId>) -> Option<bool> {
+        let own = self.supervisor.node.changes.sources.get(self.seat()).map_or(0, |it| it.index);
+        let equal = own.max(self.condition.digests().last_equal());
+        // A copy of a state that this replica has had too can't have caused the difference.
+        let may_be_cause = |it: &Source| it.index > equal && it.member != self.siblings.own.get();
+        let (asked, mut sources) = (voters.len(), BTreeMap::new());
+        for (id, response) in self.siblings.ask(voters, ReplicaRequest::Source).await {
+            let Response::Done(reply) = response else { return None };
+            let source: Option<Source> = minicbor_serde::from_slice(&reply).ok()?;
+            sources.insert(id.get(), source.filter(may_be_cause).map(|it| it.member));
+        }
+        (sources.len() == asked).then(|| witnesses(&sources) > 1)
     }
 
     /// Whether the leader's state may be wrong too, according to the first comparison after `committed`. A copy of it could outvote the right one.
@@ -83,17 +146,18 @@ impl Supervised {
         loop {
             let answers =
                 self.checksums(others.clone(), ReplicaRequest::Checksum { index: newest.index() }).await;
-            let count = |outcome| {
-                answers
-                    .iter()
-                    .filter(|(_, it)| it.as_ref().and_then(|it| newest.matches(it)) == Some(outcome))
-                    .count()
+            let those = |outcome| {
+                let has_outcome =
+                    |it: &Option<Digest>| it.as_ref().and_then(|it| newest.matches(it)) == Some(outcome);
+                Vec::from_iter(answers.iter().filter(|(_, it)| has_outcome(it)).map(|(id, _)| *id))
             };
-            if is_majority(1 + count(true), voters.len()) {
+            let agreeing = [vec![leader], those(true)].concat();
+            if is_majority(agreeing.len(), voters.len()) && self.are_independent(agreeing).await == Some(true)
+            {
                 return false;
             }
             if answers.len() == others.len() || !retry.pause().await {
-                return count(false) > 0;
+                return !those(false).is_empty();
             }
         }
     }
@@ -152,12 +216,19 @@ fn judge(own: &Digest, known: &[&Digest], voters: usize) -> Finding {
     let count = |one: &Digest| known.iter().filter(|other| one.matches(other) == Some(true)).count();
     let prevails = |other: &&Digest| count(other) > 1 && is_majority(count(other), voters);
     if is_majority(count(own), voters) {
-        Finding::Right
-    } else if known.iter().copied().filter(prevails).any(|other| own.matches(other) == Some(false)) {
-        Finding::Wrong
-    } else {
-        Finding::Open
+        return Finding::Right;
     }
+    let other = known.iter().copied().filter(prevails).find(|other| own.matches(other) == Some(false));
+    other.cloned().map_or(Finding::Open, Finding::Wrong)
+}
+
+/// Counts the origins of the states of some voters. Each voter is given with the member that it has copied, if any.
+fn witnesses(sources: &BTreeMap<u64, Option<u64>>) -> usize {
+    let origin = |(id, source): (&u64, &Option<u64>)| match source {
+        Some(member) if sources.contains_key(member) => None,
+        source => Some(source.unwrap_or(*id)),
+    };
+    BTreeSet::from_iter(sources.iter().filter_map(origin)).len()
 }
 
 #[cfg(test)]
@@ -170,13 +241,25 @@ mod tests {
     }
 
     #[test]
+    fn copies_of_one_state_are_one_witness() {
+        for (sources, expected) in [
+            ([None, None, Some(1)], 2),
+            ([None, Some(1), Some(2)], 1),
+            ([Some(9), Some(9), Some(1)], 1),
+            ([None, Some(9), Some(1)], 2),
+        ] {
+            assert_eq!(witnesses(&(1..).zip(sources).collect()), expected, "{sources:?}");
+        }
+    }
+
+    #[test]
     fn only_a_majority_of_comparable_checksums_decides() {
         let (a, b, c, upgraded) = ((0, 1), (0, 2), (0, 3), (1, 2));
         for (known, voters, expected) in [
             (&[a][..], 1, Finding::Right),
             (&[a, a], 3, Finding::Right),
-            (&[a, b, b], 3, Finding::Wrong),
-            (&[b, b], 3, Finding::Wrong),
+            (&[a, b, b], 3, Finding::Wrong(digest(b))),
+            (&[b, b], 3, Finding::Wrong(digest(b))),
             (&[b], 1, Finding::Open),
             (&[a, b], 2, Finding::Open),
             (&[a, b, c], 3, Finding::Open),

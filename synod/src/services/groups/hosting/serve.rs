@@ -28,6 +28,7 @@ use crate::replica::time_reset::reset_time;
 use crate::replica::versions::Needs;
 use crate::services::builtin::Command;
 use crate::services::groups::catalog::{Assignment, Key};
+use crate::storage::sources::Source;
 
 /// How many bytes a request in progress counts against the limit, in addition to its length.
 const REQUEST_BYTES: usize = 1024;
@@ -48,6 +49,10 @@ impl Serve for Hosted<'_> {
 
     fn health(&self) -> &LocalHealth {
         &self.0.default.changes.health
+    }
+
+    fn source(&self) -> Option<Source> {
+        self.0.default.changes.sources.get((self.1.key.group(), self.1.key.member().into()))
     }
 
     fn redirect(&self, leader: Option<NodeId>) -> Response {
