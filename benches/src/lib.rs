@@ -1,31 +1,23 @@
 //! Compares each primitive with the crates that users would otherwise choose.
 //!
-//! Each `bench-*` program measures all implementations in turns, so that a disturbance affects all of them alike. It
-//! prints one [`figure::Figure`] per line, as JSON. `cargo xtask bench` runs these programs and draws a [`table`] of
-//! the results.
+//! A benchmark of one operation is a group of criterion, which the module `micro` runs. Clusters, loads and counts use the [`runner`].
+//! Either way, a `bench-*` program prints one [`figure::Figure`] per line, as JSON, and `cargo xtask bench` turns them into a report.
 //!
-//! Each primitive has a folder here, behind a feature of the same name. The modules `store` and `network` measure any
-//! implementation of `LogStore` or `Transport`, including yours, and build no peers.
+//! The modules `store` and `network` measure any implementation of `LogStore` or `Transport`, including yours, and build no peers.
 
-pub mod case;
-#[cfg(feature = "clock")]
-pub mod clock;
 #[cfg(feature = "processes")]
 pub mod cluster;
 pub mod figure;
-#[cfg(feature = "idgen")]
-pub mod idgen;
-#[cfg(feature = "lease")]
-pub mod lease;
 pub mod measure;
 #[cfg(feature = "membership")]
 pub mod membership;
+#[cfg(feature = "criterion")]
+pub mod micro;
 #[cfg(feature = "network")]
 pub mod network;
 #[cfg(feature = "raft")]
 pub mod raft;
+pub mod runner;
 #[cfg(feature = "store")]
 pub mod store;
 pub mod table;
-#[cfg(feature = "wal")]
-pub mod wal;

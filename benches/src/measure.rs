@@ -3,7 +3,7 @@
 use rustix::time::{ClockId, clock_gettime};
 
 /// How thorough a measurement is. Every suite takes these flags.
-#[derive(clap::Args, Clone, Copy, Debug)]
+#[derive(clap::Parser, Clone, Copy, Debug)]
 pub struct Effort {
     /// Only a few short rounds: shows that everything runs, but the figures mean nothing.
     #[arg(long)]
@@ -11,6 +11,17 @@ pub struct Effort {
     /// Also measure very long logs, which takes more time and memory.
     #[arg(long)]
     pub long: bool,
+}
+
+impl Effort {
+    /// The setting for `--quick`, for no flag, or for `--long`.
+    pub fn choose<T>(self, quick: T, normal: T, long: T) -> T {
+        match (self.quick, self.long) {
+            (true, _) => quick,
+            (_, true) => long,
+            _ => normal,
+        }
+    }
 }
 
 /// CPU time that this thread has used, user and system, in nanoseconds.
@@ -54,9 +65,6 @@ pub fn least(rounds: &[f64]) -> f64 {
 pub fn greatest(rounds: &[f64]) -> f64 {
     rounds.iter().copied().max_by(f64::total_cmp).unwrap_or_default()
 }
-
-/// Returns how many allocations the process has made so far.
-pub type AllocationCounter = fn() -> u64;
 
 #[cfg(test)]
 mod tests {

@@ -2,54 +2,31 @@
 
 use std::fmt::Write as _;
 
-use crate::figure::{Figure, Parameters};
+use crate::figure::{Figure, grouped};
 
 /// Draws all figures. The columns are the metrics in order of appearance. After them, each of our own crates has a
 /// column that shows the ratio of each line's first metric to that crate's.
 pub fn render(figures: &[Figure]) -> String {
     let mut out = String::new();
-    for table @ (bench, parameters) in distinct(figures.iter().map(|it| (&it.bench, &it.parameters))) {
-        let own: Vec<_> = figures.iter().filter(|it| (&it.bench, &it.parameters) == table).collect();
-        let _ = writeln!(out, "\n{bench}: {}\n", describe(parameters));
-        align(&cells(&own), &mut out);
+    for (first, own) in grouped(figures, Figure::title) {
+        let _ = write!(out, "\n{}\n\n{}", first.title(), markdown(&cells(&own)));
     }
     out
 }
 
-/// Each item once, in order of appearance.
-fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
-    let mut distinct = Vec::new();
-    for item in items {
-        if !distinct.contains(&item) {
-            distinct.push(item);
-        }
-    }
-    distinct
-}
-
-fn describe(parameters: &Parameters) -> String {
-    let named: Vec<String> = parameters.iter().map(|(name, value)| format!("{name} {value}")).collect();
-    named.join(", ")
-}
-
-/// The cells of a table, starting with the header.
-fn cells(figures: &[&Figure]) -> Vec<Vec<String>> {
-    let metrics = distinct(figures.iter().map(|it| column(it)));
-    // Two programs may measure the same crate. The first one counts.
-    let value = |implementation: &str, metric: &str| {
-        let figure = figures.iter().find(|it| it.implementation == implementation && column(it) == metric);
-        figure.map(|it| it.value)
-    };
-    let first = |implementation: &str| value(implementation, metrics.first()?);
-    let ours = figures.iter().filter(|it| it.is_ours() && metrics.first() == Some(&column(it)));
-    let references = distinct(ours.map(|it| &it.implementation));
+/// The cells of a table, starting with the header. Two programs may measure the same crate, and then the first one counts.
+pub fn cells(figures: &[&Figure]) -> Vec<Vec<String>> {
+    let columns = grouped(figures.iter().copied(), Figure::column);
+    let Some((_, leading)) = columns.first() else { return Vec::new() };
+    let references = grouped(leading.iter().copied().filter(|it| it.is_ours()), |it| &it.implementation);
     let mut header = vec!["implementation".to_owned()];
-    header.extend(metrics.iter().cloned());
-    header.extend(references.iter().map(|name| format!("× {name}")));
+    header.extend(columns.iter().map(|(first, _)| first.column()));
+    header.extend(references.iter().map(|(ours, _)| format!("× {}", ours.implementation)));
     let mut rows = vec![header];
-    for implementation in distinct(figures.iter().map(|it| &it.implementation)) {
-        let values = metrics.iter().map(|metric| value(implementation, metric));
-        let ratios = references.iter().map(|reference| Some(first(implementation)? / first(reference)?));
+    for (Figure { implementation, .. }, _) in grouped(figures.iter().copied(), |it| &it.implementation) {
+        let value = |all: &[&Figure]| Some(all.iter().find(|it| it.implementation == *implementation)?.value);
+        let values = columns.iter().map(|(_, column)| value(column));
+        let ratios = references.iter().map(|(ours, _)| Some(value(leading)? / ours.value));
         let mut row = vec![implementation.clone()];
         row.extend(values.chain(ratios).map(|value| value.map(short).unwrap_or_default()));
         rows.push(row);
@@ -57,13 +34,10 @@ fn cells(figures: &[&Figure]) -> Vec<Vec<String>> {
     rows
 }
 
-fn column(figure: &Figure) -> String {
-    format!("{} [{}]", figure.metric, figure.unit)
-}
-
 /// About three significant digits.
-fn short(value: f64) -> String {
+pub fn short(value: f64) -> String {
     match value.abs() {
+        it if !it.is_finite() => "n/a".to_owned(),
         it if it >= 100.0 => format!("{value:.0}"),
         it if it >= 10.0 => format!("{value:.1}"),
         it if it >= 0.01 || it == 0.0 => format!("{value:.2}"),
@@ -71,7 +45,9 @@ fn short(value: f64) -> String {
     }
 }
 
-fn align(rows: &[Vec<String>], out: &mut String) {
+/// Aligns the cells of a table, whose first row is the header.
+pub fn markdown(rows: &[Vec<String>]) -> String {
+    let mut out = String::new();
     let columns = rows.first().map_or(0, Vec::len);
     let width = |at: usize| rows.iter().filter_map(|row| row.get(at)).map(|it| it.chars().count()).max();
     let widths: Vec<usize> = (0..columns).map(|at| width(at).unwrap_or_default()).collect();
@@ -87,6 +63,7 @@ fn align(rows: &[Vec<String>], out: &mut String) {
             out.push_str("|\n");
         }
     }
+    out
 }
 
 #[cfg(test)]

@@ -11,8 +11,9 @@ use synod::{Lock, LockTable, Locks, Node, Start};
 use synod_benches::cluster::etcd::Etcd;
 use synod_benches::cluster::load;
 use synod_benches::cluster::processes::{Processes, data_directory};
-use synod_benches::figure::{Row, write_all};
+use synod_benches::figure::Row;
 use synod_benches::measure::Effort;
+use synod_benches::runner::{print, summarize};
 use synod_kit::load::{Caller, Round, Sample};
 use tokio::task::JoinSet;
 
@@ -66,19 +67,16 @@ async fn main() -> Result<()> {
         [("locks", "grants", Work::Grant), ("leases", "keep-alives", Work::KeepAlive)]
     {
         for &clients in &args.clients {
-            let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+            let (table, mut figures) = (Row::table(bench).with("clients", clients), Vec::new());
             for _ in 0..rounds {
-                ours.push(round(&nodes, clients, time, async || User::ours(&locks, work).await).await?);
+                let ours = round(&nodes, clients, time, async || User::ours(&locks, work).await).await?;
+                figures.extend(load::figures(&table.of("synod-lease in synod"), metric, &ours));
                 let leases = etcd.client(true).await?.lease_client();
-                theirs.push(
-                    round(&etcd.processes, clients, time, async || User::etcd(leases.clone(), work).await)
-                        .await?,
-                );
+                let user = async || User::etcd(leases.clone(), work).await;
+                let theirs = round(&etcd.processes, clients, time, user).await?;
+                figures.extend(load::figures(&table.of(&etcd.name), metric, &theirs));
             }
-            for (name, samples) in [("synod-lease in synod", ours), (&etcd.name, theirs)] {
-                let row = Row::new(bench, name).with("clients", clients);
-                write_all(&load::figures(&row, metric, &samples), &mut std::io::stdout())?;
-            }
+            print(&summarize(&figures))?;
         }
     }
     Ok(())

@@ -1,6 +1,5 @@
 //! Commands per second of many concurrent callers: three nodes in one process, with their logs on disk and TCP between them.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,8 +8,9 @@ use clap::Parser;
 use serde::{Deserialize, Serialize};
 use synod::{App, Authority, Client, Consistency, Node, Remote, Replica, Start, Tls};
 use synod_benches::cluster::processes::data_directory;
-use synod_benches::figure::{Row, write_all};
-use synod_benches::measure::{Effort, median};
+use synod_benches::figure::{Figure, Row};
+use synod_benches::measure::Effort;
+use synod_benches::runner::{print, summarize};
 use synod_kit::load::{Caller, Round};
 
 /// Prints each figure as a line of JSON.
@@ -38,15 +38,6 @@ impl App for Counter {
 
 type CounterNode = Node<Replica<Counter>>;
 
-/// What the rounds of one case have measured.
-#[derive(Default)]
-struct Rounds {
-    rates: Vec<f64>,
-    /// The most in any round.
-    entries_per_command: f64,
-    errors: u64,
-}
-
 #[tokio::main]
 async fn main() -> Result<()> {
     let args = Args::parse();
@@ -67,30 +58,20 @@ async fn main() -> Result<()> {
         nodes.extend([leader, follower, third]);
     }
     clients.sort_by(|a, b| a.0.cmp(&b.0));
-    let (count, time) = match (args.effort.quick, args.effort.long) {
-        (true, _) => (1, Duration::from_millis(500)),
-        (_, true) => (9, Duration::from_secs(3)),
-        _ => (5, Duration::from_secs(1)),
-    };
-    let mut rounds = BTreeMap::<_, Rounds>::new();
+    let (count, millis) = args.effort.choose((1, 500), (5, 1000), (9, 3000));
+    let mut figures = Vec::new();
     // All cases take turns, so that a slow minute of the machine hits all of them.
     for callers in args.callers.repeat(count) {
+        eprintln!("node: callers {callers}");
         for (name, leader, client) in &clients {
             leader.admin().transfer(Some(leader.identity().id.get())).await?;
-            measure(leader, client, callers, time, rounds.entry((callers, name)).or_default()).await?;
+            figures.extend(measure(name, leader, client, callers, Duration::from_millis(millis)).await?);
         }
-    }
-    let mut figures = Vec::new();
-    for ((callers, name), rounds) in rounds {
-        let row = Row::new("node", name).with("callers", callers);
-        figures.push(row.figure("commands", median(&rounds.rates), "1/s"));
-        figures.push(row.figure("log entries per command", rounds.entries_per_command, "entries"));
-        figures.push(row.figure("errors", rounds.errors as f64, "errors"));
     }
     for node in &nodes {
         node.stop().await;
     }
-    Ok(write_all(&figures, &mut std::io::stdout().lock())?)
+    print(&summarize(&figures))
 }
 
 async fn start(data: &Path, tls: Option<&Tls>) -> Result<[CounterNode; 3]> {
@@ -106,12 +87,12 @@ async fn start(data: &Path, tls: Option<&Tls>) -> Result<[CounterNode; 3]> {
 
 /// Each caller has a clone of the client, and sends its next command when it has a reply.
 async fn measure(
+    name: &str,
     leader: &CounterNode,
     client: &Client<Counter>,
     callers: u64,
     time: Duration,
-    rounds: &mut Rounds,
-) -> Result<()> {
+) -> Result<[Figure; 3]> {
     let state = async || {
         anyhow::Ok((
             leader.read(Consistency::Linearizable, |counter| counter.0).await?,
@@ -129,10 +110,12 @@ async fn measure(
         "{commands} commands have added {}",
         after - before
     );
-    rounds.rates.push(sample.throughput());
-    rounds.entries_per_command = rounds.entries_per_command.max((last - first) as f64 / commands as f64);
-    rounds.errors += errors;
-    Ok(())
+    let row = Row::new("node", name).with("callers", callers);
+    Ok([
+        row.figure("commands", sample.throughput(), "1/s"),
+        row.figure("log entries per command", (last - first) as f64 / commands as f64, "entries"),
+        row.figure("errors", errors as f64, "errors"),
+    ])
 }
 
 struct User {

@@ -2,7 +2,6 @@
 
 use std::alloc::System;
 
-use clap::Parser as _;
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use synod_benches::raft::suite;
 
@@ -14,5 +13,5 @@ fn main() -> anyhow::Result<()> {
         let stats = ALLOCATOR.stats();
         (stats.allocations + stats.reallocations) as u64
     };
-    suite::run(&suite::Options::parse(), Some(counter), &mut std::io::stdout().lock())
+    suite::run(Some(counter))
 }

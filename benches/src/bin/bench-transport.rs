@@ -5,33 +5,26 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt as _;
 
 use anyhow::Result;
-use clap::Parser;
-use synod_benches::figure::write_all;
+use clap::Parser as _;
 use synod_benches::measure::Effort;
 use synod_benches::network::{Host, NetworkBench};
+use synod_benches::runner::print;
 use synod_tcp::{Authority, TcpOptions, TcpTransport, Tls};
 use synod_transport::ids::{ClusterId, Incarnation};
 
-/// Measures networks on loopback and prints each figure as a line of JSON.
-#[derive(Parser)]
-struct Options {
-    #[command(flatten)]
-    effort: Effort,
-}
-
 fn main() -> Result<()> {
-    let options = Options::parse();
+    let effort = Effort::parse();
     let dir = tempfile::tempdir()?;
     let secret = dir.path().join("secret");
     fs::write(&secret, Authority::new_secret()?)?;
     fs::set_permissions(&secret, Permissions::from_mode(0o600))?;
     let tls = Tls::from_secret_file(secret)?;
     let figures = NetworkBench::new()
-        .quick(options.effort.quick)
+        .quick(effort.quick)
         .with("synod-tcp", |a, b| connect(a, b, None))
         .with("synod-tcp, TLS", move |a, b| connect(a, b, Some(&tls)))
         .run()?;
-    Ok(write_all(&figures, &mut std::io::stdout().lock())?)
+    print(&figures)
 }
 
 fn connect(a: &Host, b: &Host, tls: Option<&Tls>) -> Result<(TcpTransport, TcpTransport)> {

@@ -116,7 +116,7 @@ pub fn free_addresses(count: usize) -> Result<Vec<String>> {
 pub fn build_kv() -> Result<PathBuf> {
     let mut cargo = xtask::cargo();
     cargo.current_dir(xtask::workspace_root()?);
-    cargo.args(["build", "--quiet", "--profile", "bench", "--package", "synod-kv", "--bin", "synod-kv"]);
+    cargo.args(["build", "--profile", "bench", "--package", "synod-kv", "--bin", "synod-kv"]);
     ensure!(cargo.status().context("can't start cargo")?.success(), "synod-kv doesn't build");
     // Cargo puts all programs of a profile into one directory.
     Ok(std::env::current_exe()?.with_file_name("synod-kv"))

@@ -11,4 +11,3 @@ pub mod ours;
 pub mod peer_foca;
 pub mod report;
 pub mod scenarios;
-pub mod suite;

@@ -12,20 +12,17 @@ mod host;
 mod link;
 mod workload;
 
-use std::rc::Rc;
-
 use anyhow::Result;
 use synod_transport::net::{Inbound, Transport};
 
 pub use self::host::Host;
 use self::link::{Endpoint, FRAME_BYTES, Link};
 use self::workload::{Timing, Workload};
-use crate::case::{Case, Column, in_turns};
 use crate::figure::{Figure, Row};
-use crate::measure::{greatest, least, median};
+use crate::runner::in_turns;
 
 /// Connects two hosts, and runs a workload with this many frames.
-type Round = Rc<dyn Fn(&[Host; 2], Workload, u64) -> Result<Timing>>;
+type Round = Box<dyn Fn(&[Host; 2], Workload, u64) -> Result<Timing>>;
 
 /// The networks to compare.
 #[must_use]
@@ -59,7 +56,7 @@ impl NetworkBench {
         name: &str,
         connect: impl Fn(&Host, &Host) -> Result<(L, L)> + 'static,
     ) -> Self {
-        let round: Round = Rc::new(move |[a, b], workload, frames| {
+        let round: Round = Box::new(move |[a, b], workload, frames| {
             let (client, server) = connect(a, b)?;
             host::run((a, workload.client(client, frames)), (b, workload.server(server)))
         });
@@ -74,33 +71,27 @@ impl NetworkBench {
 
     /// Measures all networks in turns. [`table::render`](crate::table::render) prints the result.
     pub fn run(&self) -> Result<Vec<Figure>> {
+        let echo = |window| Row::table("transport, request and response").with("window", window);
+        let (rounds, divisor) = if self.is_quick { (1, 10) } else { (7, 1) };
         let mut figures = Vec::new();
-        for workload in [Workload::Echo { window: 1 }, Workload::Echo { window: 64 }, Workload::OneWay] {
+        for (table, workload, frames) in [
+            (echo(1), Workload::Echo { window: 1 }, 2500),
+            (echo(64), Workload::Echo { window: 64 }, 100_000),
+            (Row::table("transport, one way"), Workload::OneWay, 400_000),
+        ] {
             for threads in [1, 2] {
-                let case = |(name, round): &(String, Round)| self.case(name, round, workload, threads);
-                let cases = self.networks.iter().map(case).collect();
-                figures.extend(in_turns(cases, if self.is_quick { 1 } else { 7 })?);
+                let table = table.clone().with("threads", threads).with("frame bytes", FRAME_BYTES as u64);
+                figures.extend(in_turns(&table, rounds, &self.networks, |row, round| {
+                    let timing = round(&Host::pair(threads == 1)?, workload, frames / divisor)?;
+                    let speed = match workload {
+                        Workload::Echo { window: 1 } => row.figure("round trip", timing.wall_ns / 1e3, "us"),
+                        _ => row.figure("throughput", 1e3 / timing.wall_ns, "M/s"),
+                    };
+                    Ok(vec![speed, row.figure("CPU per op", timing.cpu_ns, "ns")])
+                })?);
             }
         }
         Ok(figures)
-    }
-
-    fn case(&self, name: &str, round: &Round, workload: Workload, threads: u64) -> Case {
-        let cpu: Column = ("CPU per op", "ns", 2, median);
-        let latency: [Column; 3] = [("round trip", "us", 0, median), ("least", "us", 0, least), cpu];
-        let rate: [Column; 3] = [("throughput", "M/s", 1, median), ("best", "M/s", 1, greatest), cpu];
-        let echo = |window| Row::new("transport, request and response", name).with("window", window);
-        let (row, columns, frames) = match workload {
-            Workload::Echo { window: 1 } => (echo(1), latency, 2500),
-            Workload::Echo { window } => (echo(window), rate, 100_000),
-            Workload::OneWay => (Row::new("transport, one way", name), rate, 400_000),
-        };
-        let row = row.with("threads", threads).with("frame bytes", FRAME_BYTES as u64);
-        let (round, frames) = (Rc::clone(round), if self.is_quick { frames / 10 } else { frames });
-        Case::new(row, &columns, move || {
-            let Timing { wall_ns, cpu_ns } = round(&Host::pair(threads == 1)?, workload, frames)?;
-            Ok(vec![wall_ns / 1e3, 1e3 / wall_ns, cpu_ns])
-        })
     }
 }
 

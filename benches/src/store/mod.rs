@@ -6,26 +6,25 @@
 #![doc = include_str!("../../examples/own_store.rs")]
 //! ```
 
-pub(crate) mod device;
-pub(crate) mod outcome;
+pub mod device;
+pub mod outcome;
 mod pipeline;
 
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use synod_transport::store::LogStore;
 use tempfile::tempdir_in;
 
-use self::device::Device;
-use self::outcome::{ENTRY_BYTES, Outcome};
+use self::outcome::ENTRY_BYTES;
 use self::pipeline::Pipeline;
-use crate::case::in_turns;
+pub use self::pipeline::Unpark;
 use crate::figure::{Figure, Row};
+use crate::runner::in_turns;
 
 /// Creates a store in an empty directory, and writes with this window for this long.
-type Round = Rc<dyn Fn(&Path, u64, Duration) -> Result<Outcome>>;
+type Round = Box<dyn Fn(&Row, &Path, u64, Duration) -> Result<Vec<Figure>>>;
 
 /// The stores to compare.
 #[must_use]
@@ -38,22 +37,22 @@ pub struct StoreBench {
 impl StoreBench {
     /// Measures on the file system of `dir`. Each round uses a temporary directory in it.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
-        let device: Round = Rc::new(|dir, window, duration| Device::create(dir)?.write_for(window, duration));
+        let device: Round = Box::new(device::round);
         Self { dir: dir.into(), is_quick: false, stores: vec![(device::NAME.to_owned(), device)] }
     }
 
     /// Adds a store. `create` receives an empty directory.
     pub fn with<S: LogStore>(mut self, name: &str, create: impl Fn(&Path) -> Result<S> + 'static) -> Self {
-        let round: Round = Rc::new(move |dir, window, duration| {
+        let round: Round = Box::new(move |row, dir, window, duration| {
             let mut pipeline = Pipeline::new(create(dir)?, window);
             pipeline.write_for(duration / 10)?; // warms up
-            pipeline.write_for(duration)
+            Ok(pipeline.write_for(duration)?.figures(row))
         });
         self.stores.push((name.to_owned(), round));
         self
     }
 
-    /// Runs one short round instead of seven of a second, which only shows that everything works.
+    /// Runs one short round instead of five, which only shows that everything works.
     pub fn quick(self, is_quick: bool) -> Self {
         Self { is_quick, ..self }
     }
@@ -63,15 +62,12 @@ impl StoreBench {
         let (rounds, duration) = outcome::rounds(self.is_quick);
         let mut figures = Vec::new();
         for window in [1, 64] {
-            let case = |(name, round): &(String, Round)| {
-                let row = Row::new("log store", name).with("window", window);
-                let (parent, round) = (self.dir.clone(), Rc::clone(round));
-                outcome::case(row.with("entry bytes", ENTRY_BYTES as u64), true, move || {
-                    let failed = || format!("can't create a directory in {}", parent.display());
-                    round(tempdir_in(&parent).with_context(failed)?.path(), window, duration)
-                })
-            };
-            figures.extend(in_turns(self.stores.iter().map(case).collect(), rounds)?);
+            let table =
+                Row::table("log store").with("window", window).with("entry bytes", ENTRY_BYTES as u64);
+            figures.extend(in_turns(&table, rounds, &self.stores, |row, round| {
+                let failed = || format!("can't create a directory in {}", self.dir.display());
+                round(row, tempdir_in(&self.dir).with_context(failed)?.path(), window, duration)
+            })?);
         }
         Ok(figures)
     }

@@ -12,7 +12,7 @@ use synod_transport::ids::{LogIndex, Position, Term, WriteId};
 use synod_transport::log::{Entry, EntryKind};
 use synod_transport::store::{Batch, LogStore};
 
-use super::outcome::{ENTRY_BYTES, Outcome, Stopwatch, Tally};
+use super::outcome::{ENTRY_BYTES, Tally};
 
 /// How long a store may take for a receipt.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -44,11 +44,11 @@ impl<S: LogStore> Pipeline<S> {
     }
 
     /// Returns once the time is over and everything is durable. A receipt counts as a sync.
-    pub(super) fn write_for(&mut self, duration: Duration) -> Result<Outcome> {
-        let (mut tally, stopwatch) = (Tally::default(), Stopwatch::start());
-        let mut now = stopwatch.began;
-        while now - stopwatch.began < duration || self.durable < self.submitted {
-            if now - stopwatch.began < duration {
+    pub(super) fn write_for(&mut self, duration: Duration) -> Result<Tally> {
+        let mut tally = Tally::start();
+        let mut now = tally.began;
+        while now - tally.began < duration || self.durable < self.submitted {
+            if now - tally.began < duration {
                 self.fill_window(now)?;
             }
             let through = self.next_receipt(now)?;
@@ -62,7 +62,7 @@ impl<S: LogStore> Pipeline<S> {
             tally.syncs += 1;
             self.durable = through;
         }
-        Ok(stopwatch.stop(tally))
+        Ok(tally)
     }
 
     fn fill_window(&mut self, now: Instant) -> Result<()> {
@@ -98,7 +98,8 @@ impl<S: LogStore> Pipeline<S> {
     }
 }
 
-struct Unpark(Thread);
+/// Wakes a thread that has parked itself.
+pub struct Unpark(pub Thread);
 
 impl Wake for Unpark {
     fn wake(self: Arc<Self>) {

@@ -4,18 +4,17 @@
 //! answers once it and one follower have synced. There are no elections, sessions, checksums or snapshots.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use synod::transport::rng::Rng;
+use synod_benches::store::device::Device;
 use synod_kit::load::Sample;
 
-use crate::bare::{connected_pair, preallocated};
+use crate::bare::connected_pair;
 use crate::workload::{VALUE_BYTES, Workload};
 
 const KEY_BYTES: usize = 16;
@@ -24,8 +23,7 @@ const REPLY_BYTES: usize = 8;
 const LOG_BYTES: usize = 64 << 20;
 
 struct Node {
-    log: File,
-    end: usize,
+    log: Device,
     map: BTreeMap<[u8; KEY_BYTES], Box<[u8]>>,
     batch: Vec<u8>,
 }
@@ -60,12 +58,7 @@ pub(crate) fn round(directory: &Path, workload: Workload, time: Duration) -> Res
 impl Node {
     fn new(directory: &Path, keys: u64, callers: usize) -> io::Result<Self> {
         let map = (0..keys).map(|number| (key(number), [0; VALUE_BYTES].into())).collect();
-        Ok(Self {
-            log: preallocated(directory, LOG_BYTES)?,
-            end: 0,
-            map,
-            batch: vec![0; callers * PUT_BYTES],
-        })
+        Ok(Self { log: Device::create(directory, LOG_BYTES)?, map, batch: vec![0; callers * PUT_BYTES] })
     }
 
     fn lead(mut self, mut client: TcpStream, [mut first, mut second]: [TcpStream; 2]) -> io::Result<()> {
@@ -73,7 +66,7 @@ impl Node {
         while self.receive(&mut client)? {
             first.write_all(&self.batch)?;
             second.write_all(&self.batch)?;
-            self.sync()?;
+            self.log.append(&self.batch)?;
             first.read_exact(&mut [0])?;
             self.apply();
             client.write_all(&replies)?;
@@ -84,7 +77,7 @@ impl Node {
 
     fn follow(mut self, mut leader: TcpStream) -> io::Result<()> {
         while self.receive(&mut leader)? {
-            self.sync()?;
+            self.log.append(&self.batch)?;
             leader.write_all(&[1])?;
             self.apply();
         }
@@ -97,13 +90,6 @@ impl Node {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
             read => read.map(|()| true),
         }
-    }
-
-    fn sync(&mut self) -> io::Result<()> {
-        let start = if self.end + self.batch.len() > LOG_BYTES { 0 } else { self.end };
-        self.log.write_all_at(&self.batch, start as u64)?;
-        self.end = start + self.batch.len();
-        self.log.sync_data()
     }
 
     fn apply(&mut self) {

@@ -15,8 +15,9 @@ use synod_benches::cluster::etcd::Etcd;
 use synod_benches::cluster::http;
 use synod_benches::cluster::load;
 use synod_benches::cluster::processes::{Processes, data_directory};
-use synod_benches::figure::{Figure, Row, parse, write_all};
+use synod_benches::figure::{Figure, Row, parse};
 use synod_benches::measure::{Effort, number};
+use synod_benches::runner::{print, summarize};
 use synod_kit::load::{Round, Sample};
 
 use kv::Kv;
@@ -82,13 +83,13 @@ fn main() -> Result<()> {
     let args = Args::parse();
     match args.node.as_slice() {
         [data, address, peers, is_tuned] => program::serve(data, address, peers, is_tuned.parse()?),
-        _ => run(args),
+        _ => run(&args),
     }
 }
 
 // The load generator has one thread, so that it leaves the other cores to the servers.
 #[tokio::main(flavor = "current_thread")]
-async fn run(args: Args) -> Result<()> {
+async fn run(args: &Args) -> Result<()> {
     let keys = if args.effort.quick { args.keys.min(10_000) } else { args.keys };
     let all = [cases(keys, args.rate), large_cases(10 * keys)].map(|cases| args.choose(cases));
     let mut own = program::cases();
@@ -99,10 +100,10 @@ async fn run(args: Args) -> Result<()> {
     );
     if args.is_chosen("bare") {
         let ((rounds, time), directory) = (load::rounds(args.effort), data_directory(&args.data)?);
-        write_all(&bare::measure(directory.path(), rounds, time / 2)?, &mut std::io::stdout())?;
+        print(&bare::measure(directory.path(), rounds, time / 2)?)?;
     }
     for tables in all {
-        measure(&args, tables).await?;
+        measure(args, tables).await?;
     }
     if !own.is_empty() {
         program::measure(data_directory(&args.data)?.path(), own, args.effort).await?;
@@ -128,26 +129,20 @@ async fn measure(args: &Args, tables: Tables) -> Result<()> {
     }
     systems.fill(keys).await?;
     for (case, contenders) in tables {
-        let mut samples: Vec<Vec<Sample>> = contenders.iter().map(|_| Vec::new()).collect();
-        for _ in 0..load::rounds(args.effort).0 {
-            for (contender, samples) in contenders.iter().zip(&mut samples) {
-                let name = case.row_name(*contender);
-                let sample = systems.round(case, *contender, args.effort).await.context(name.clone())?;
-                eprintln!("{name}: {:.0}/s", sample.throughput());
-                samples.push(sample);
-            }
+        let table = Row::table(case.name).with("keys", keys).with("callers", case.workload.callers);
+        let table = case.workload.rate.into_iter().fold(table, |it, rate| it.with("rate", rate.into()));
+        let mut rounds = Vec::new();
+        for contender in contenders.repeat(load::rounds(args.effort).0) {
+            let sample =
+                systems.round(case, contender, args.effort).await.context(case.row_name(contender))?;
+            rounds.extend(load::figures(&table.of(systems.name(case, contender)), "throughput", &sample));
         }
-        for (contender, samples) in contenders.iter().zip(&samples) {
-            let row = Row::new(case.name, systems.name(case, *contender)).with("keys", keys);
-            let row = row.with("callers", case.workload.callers);
-            let row = case.workload.rate.into_iter().fold(row, |row, rate| row.with("rate", rate.into()));
-            write_all(&load::figures(&row, "throughput", samples), &mut std::io::stdout())?;
-        }
+        print(&summarize(&rounds))?;
         if let Some(other) = args.against.as_ref().filter(|_| contenders.contains(&Contender::Remote)) {
-            write_all(&args.measure_other(other, case)?, &mut std::io::stdout())?;
+            print(&args.measure_other(other, case)?)?;
         }
     }
-    Ok(write_all(&systems.peak_memory(keys)?, &mut std::io::stdout())?)
+    print(&systems.peak_memory(keys)?)
 }
 
 impl Args {

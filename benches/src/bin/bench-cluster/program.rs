@@ -9,8 +9,9 @@ use synod::transport::rng::Rng;
 use synod::{App, CallError, Client, CowMap, Node, Remote};
 use synod_benches::cluster::load;
 use synod_benches::cluster::processes::Processes;
-use synod_benches::figure::{Row, write_all};
+use synod_benches::figure::Row;
 use synod_benches::measure::Effort;
+use synod_benches::runner::{print, summarize};
 use synod_kit::load::{Caller, Round, Sample};
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};
@@ -79,18 +80,13 @@ pub(crate) async fn measure(directory: &Path, cases: Vec<Case>, effort: Effort) 
     for case in cases {
         let contenders =
             [("tuned", &tuned, false), ("tuned, packed by hand", &tuned, true), ("defaults", &plain, false)];
-        let mut samples = contenders.map(|_| Vec::new());
-        for _ in 0..rounds {
-            for ((_, nodes, packs), samples) in contenders.iter().zip(&mut samples) {
-                samples.push(
-                    nodes.round(case, *packs, Round { has_latencies: false, ..Round::new(time) }).await?,
-                );
-            }
+        let mut figures = Vec::new();
+        for (name, nodes, packs) in contenders.repeat(rounds) {
+            let sample = nodes.round(case, packs, Round { has_latencies: false, ..Round::new(time) }).await?;
+            let row = Row::new(case.name, name).with("callers", case.callers);
+            figures.extend(load::figures(&row, "throughput", &sample));
         }
-        for ((name, ..), samples) in contenders.iter().zip(&samples) {
-            let row = Row::new(case.name, *name).with("callers", case.callers);
-            write_all(&load::figures(&row, "throughput", samples), &mut std::io::stdout())?;
-        }
+        print(&summarize(&figures))?;
     }
     Ok(())
 }

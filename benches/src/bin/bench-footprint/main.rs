@@ -11,8 +11,9 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use futures_util::future::try_join_all;
 use synod_benches::cluster::processes::{Processes, build_kv, data_directory};
-use synod_benches::figure::{Figure, Row, write_all};
+use synod_benches::figure::{Figure, Row};
 use synod_benches::measure::{Effort, number};
+use synod_benches::runner::print;
 use synod_kit::output;
 
 use nodes::Nodes;
@@ -183,10 +184,6 @@ async fn write(nodes: &Nodes, count: u64, change: impl Fn(u64) -> (u64, Option<u
 
 fn mib(row: &Row, metric: &str, bytes: u64) -> Figure {
     row.figure(metric, number(bytes) / number(MIB), "MiB")
-}
-
-fn print(figures: &[Figure]) -> Result<()> {
-    Ok(write_all(figures, &mut std::io::stdout())?)
 }
 
 /// A new directory, with a small file system until this is dropped.

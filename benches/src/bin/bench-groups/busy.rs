@@ -9,7 +9,8 @@ use futures_util::future::try_join_all;
 use synod::{Client, Node, Replica};
 use synod_benches::cluster::processes::{data_directory, free_addresses};
 use synod_benches::figure::{Figure, Row};
-use synod_benches::measure::{median, process_cpu_ns};
+use synod_benches::measure::process_cpu_ns;
+use synod_benches::runner::in_turns;
 use synod_kit::load::{self, Caller};
 
 use crate::app::{self, COMMAND_BYTES, Counter, KIND};
@@ -38,21 +39,14 @@ const CASES: [(&str, &str, Case); 6] = [
 type Round = (f64, f64);
 
 pub(crate) fn run(rows: &str, rounds: usize, time: Duration) -> Result<Vec<Figure>> {
-    let cases: Vec<_> =
-        CASES.iter().filter(|(bench, name, _)| format!("{bench}: {name}").contains(rows)).collect();
-    let mut results = vec![Vec::new(); cases.len()];
-    for _ in 0..rounds {
-        for ((.., case), results) in cases.iter().zip(&mut results) {
-            let data = data_directory(".")?;
-            results.push(app::runtime()?.block_on(round(*case, data.path(), time))?);
-        }
-    }
-    let figures = cases.iter().zip(results).flat_map(|((bench, name, _), results)| {
-        let (rates, cpu): (Vec<_>, Vec<_>) = results.into_iter().unzip();
-        let row = Row::new(bench, *name).with("callers", CALLERS as u64);
-        [row.figure("commands", median(&rates), "1/s"), row.figure("CPU per command", median(&cpu), "µs")]
-    });
-    Ok(figures.collect())
+    let mut cases = Vec::from(CASES.map(|case @ (bench, name, _)| (format!("{bench}: {name}"), case)));
+    cases.retain(|(title, _)| title.contains(rows));
+    in_turns(&Row::table("busy groups"), rounds, &cases, |_, &(bench, name, case)| {
+        let data = data_directory(".")?;
+        let (rate, cpu_us) = app::runtime()?.block_on(round(case, data.path(), time))?;
+        let row = Row::new(bench, name).with("callers", CALLERS as u64);
+        Ok(vec![row.figure("commands", rate, "1/s"), row.figure("CPU per command", cpu_us, "µs")])
+    })
 }
 
 async fn round(case: Case, data: &Path, time: Duration) -> Result<Round> {

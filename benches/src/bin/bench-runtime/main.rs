@@ -7,12 +7,11 @@ mod ours;
 mod peer_openraft;
 mod workload;
 
-use std::collections::BTreeMap;
-
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::{Parser, ValueEnum};
-use synod_benches::figure::{Row, write_all};
-use synod_benches::measure::{Effort, median};
+use synod_benches::figure::Row;
+use synod_benches::measure::Effort;
+use synod_benches::runner::{in_turns, print};
 use tokio::runtime::Builder;
 
 use workload::{Round, measure};
@@ -33,7 +32,7 @@ struct Args {
     only: Vec<Contender>,
 }
 
-#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(ValueEnum, Clone, Copy, Debug)]
 enum Contender {
     /// With `Options::fast_service`: like openraft, it applies commands on the runtime's threads.
     SynodNode,
@@ -49,35 +48,22 @@ enum Contender {
 
 fn main() -> Result<()> {
     let args = Args::parse();
-    let (count, commands) = match (args.effort.quick, args.effort.long) {
-        (true, _) => (1, 100_000),
-        (_, true) => (9, 2_000_000),
-        _ => (5, 500_000),
-    };
+    let (rounds, commands) = args.effort.choose((1, 100_000), (5, 500_000), (9, 2_000_000));
     let contenders = if args.only.is_empty() { Contender::value_variants() } else { &args.only };
-    let mut rounds = BTreeMap::<_, Vec<Round>>::new();
-    // All cases take turns, so that a slow minute of the machine hits all of them.
-    for &threads in args.threads.iter().cycle().take(count * args.threads.len()) {
+    let named = |it: &Contender| Some((it.to_possible_value()?.get_name().to_owned(), *it));
+    let contenders = Vec::from_iter(contenders.iter().filter_map(named));
+    for &threads in &args.threads {
         for &callers in &args.callers {
             // A lone command takes much longer than one in a batch.
             let each = (commands / callers.max(25)).max(1);
-            for &contender in contenders {
-                let round =
-                    run(contender, threads, callers, each).with_context(|| format!("{contender:?}"))?;
-                rounds.entry((threads, callers, contender)).or_default().push(round);
-            }
+            let table = Row::table("runtime").with("threads", threads.into()).with("callers", callers);
+            print(&in_turns(&table, rounds, &contenders, |row, contender| {
+                let Round { rate, cpu_ns } = run(*contender, threads, callers, each)?;
+                Ok(vec![row.figure("commands", rate, "1/s"), row.figure("CPU per command", cpu_ns, "ns")])
+            })?)?;
         }
     }
-    let mut figures = Vec::new();
-    for ((threads, callers, contender), rounds) in rounds {
-        let name = contender.to_possible_value().context("a contender has no name")?;
-        let row =
-            Row::new("runtime", name.get_name()).with("threads", threads.into()).with("callers", callers);
-        let middle = |figure: fn(&Round) -> f64| median(&rounds.iter().map(figure).collect::<Vec<_>>());
-        figures.push(row.figure("commands", middle(|round| round.rate), "1/s"));
-        figures.push(row.figure("CPU per command", middle(|round| round.cpu_ns), "ns"));
-    }
-    Ok(write_all(&figures, &mut std::io::stdout().lock())?)
+    Ok(())
 }
 
 fn run(contender: Contender, threads: u8, callers: u64, each: u64) -> Result<Round> {

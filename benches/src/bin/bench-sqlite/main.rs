@@ -5,15 +5,15 @@ mod node;
 mod timers;
 mod workload;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use synod_benches::cluster::processes::data_directory;
-use synod_benches::figure::{Figure, Row, write_all};
-use synod_benches::measure::{Effort, median};
+use synod_benches::figure::{Figure, Row};
+use synod_benches::measure::Effort;
+use synod_benches::runner::{print, summarize};
 
 use cluster::Cluster;
 use workload::Request;
@@ -54,7 +54,7 @@ fn main() -> Result<()> {
     let part = |name: &str, measure: &dyn Fn(&Path) -> Result<Vec<Figure>>| {
         if args.only.is_empty() || args.only.iter().any(|it| it == name) {
             let data = data_directory(".")?;
-            write_all(&measure(data.path())?, &mut std::io::stdout().lock())?;
+            print(&summarize(&measure(data.path())?))?;
         }
         anyhow::Ok(())
     };
@@ -81,11 +81,8 @@ fn main() -> Result<()> {
 }
 
 fn inserts(data: &Path, effort: Effort) -> Result<Vec<Figure>> {
-    let (rounds, time) = match (effort.quick, effort.long) {
-        (true, _) => (1, Duration::from_millis(200)),
-        (_, true) => (9, Duration::from_secs(5)),
-        _ => (5, Duration::from_secs(2)),
-    };
+    let (rounds, millis) = effort.choose((1, 200), (5, 2000), (9, 5000));
+    let time = Duration::from_millis(millis);
     let hiqlite = build_hiqlite()?;
     let mut clusters = [
         ("synod-sqlite", Cluster::synod(&data.join("synod"), &[])?),
@@ -93,19 +90,14 @@ fn inserts(data: &Path, effort: Effort) -> Result<Vec<Figure>> {
         ("hiqlite", Cluster::hiqlite(&hiqlite, &data.join("hiqlite"), &["immediate"])?),
         ("hiqlite, syncs every 200 ms", Cluster::hiqlite(&hiqlite, &data.join("lazy"), &["interval_200"])?),
     ];
-    let mut samples = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
-    for callers in CALLERS.into_iter().cycle().take(rounds * CALLERS.len()) {
-        for (place, (name, cluster)) in clusters.iter_mut().enumerate() {
+    let mut figures = Vec::new();
+    for callers in CALLERS.repeat(rounds) {
+        for (name, cluster) in &mut clusters {
             let (rate, cpu_us) = cluster.round(Request { callers, time }).context(*name)?;
             eprintln!("{name}, {callers} callers: {rate:.0} inserts/s, {cpu_us:.0} µs each");
-            samples.entry((callers, place, *name)).or_default().extend([(rate, cpu_us)]);
+            let row = Row::new("inserts", *name).with("callers", callers);
+            figures.extend([row.figure("inserts", rate, "1/s"), row.figure("CPU per insert", cpu_us, "µs")]);
         }
-    }
-    let mut figures = Vec::new();
-    for ((callers, _, name), (rates, cpu_us)) in samples {
-        let row = Row::new("inserts", name).with("callers", callers);
-        figures.push(row.figure("inserts", median(&rates), "1/s"));
-        figures.push(row.figure("CPU per insert", median(&cpu_us), "µs"));
     }
     Ok(figures)
 }
@@ -126,18 +118,15 @@ fn compare(row: &Row, [mut base, mut other]: [Cluster; 2], rounds: usize) -> Res
     let mut figures = Vec::new();
     for callers in CALLERS {
         let request = Request { callers, time: Duration::from_millis(200) };
-        let (mut times, mut cpu) = (Vec::new(), Vec::new());
+        let row = row.clone().with("callers", callers);
         for round in 0..rounds {
             let (without, with) = match round % 2 {
                 0 => (base.round(request)?, other.round(request)?),
                 _ => other.round(request).and_then(|with| Ok((base.round(request)?, with)))?,
             };
-            times.push(without.0 / with.0);
-            cpu.push(with.1 / without.1);
+            figures.push(row.figure("more time", (without.0 / with.0 - 1.0) * 100.0, "%"));
+            figures.push(row.figure("more CPU", (with.1 / without.1 - 1.0) * 100.0, "%"));
         }
-        let row = row.clone().with("callers", callers);
-        figures.push(row.figure("more time", (median(&times) - 1.0) * 100.0, "%"));
-        figures.push(row.figure("more CPU", (median(&cpu) - 1.0) * 100.0, "%"));
     }
     Ok(figures)
 }

@@ -12,7 +12,7 @@ use synod::transport::log::{Entry, EntryKind};
 use synod::transport::service::{Service as _, Stamp};
 use synod::{App, ApplyError, Context, Replica, State as _};
 use synod_benches::figure::{Figure, Row};
-use synod_benches::measure::{median, thread_cpu_ns};
+use synod_benches::measure::thread_cpu_ns;
 use synod_sqlite::Sqlite;
 
 use crate::node::{BULK, Command, Orders, add_timers, replace_timer};
@@ -54,11 +54,13 @@ pub(crate) fn measure(data: &Path, timers: u32, rounds: usize) -> Result<Vec<Fig
         app.open_in(&data.join(name)).map(|()| app)
     };
     let mut figures = Vec::new();
-    let mut add = |name, [none, pending, ratio]: [f64; 3]| {
+    let mut add = |name, rounds: Vec<(f64, f64)>| {
         let row = Row::new("replica", name).with("pending", timers.into());
-        figures.push(row.figure("CPU without timers", none, "ns"));
-        figures.push(row.figure("CPU with timers", pending, "ns"));
-        figures.push(row.figure("difference", (ratio - 1.0) * 100.0, "%"));
+        for (none, pending) in rounds {
+            figures.push(row.figure("CPU without timers", none, "ns"));
+            figures.push(row.figure("CPU with timers", pending, "ns"));
+            figures.push(row.figure("difference", (pending / none - 1.0) * 100.0, "%"));
+        }
     };
     let mut pair = Pair::new([database("none")?, database("pending")?], timers, &Command::AddTimers)?;
     add("insert", pair.compare(rounds, |number| Command::Insert(Order::new(number)))?);
@@ -86,9 +88,9 @@ impl<A: App> Pair<A> {
         Ok(Self { none, pending, commands: 0 })
     }
 
-    /// The medians of the nanoseconds per command without timers, of those with timers, and of each round's ratio.
-    fn compare(&mut self, rounds: usize, command: fn(u64) -> A::Command) -> Result<[f64; 3]> {
-        let mut samples = [const { Vec::new() }; 3];
+    /// The nanoseconds per command in each round, without and with timers.
+    fn compare(&mut self, rounds: usize, command: fn(u64) -> A::Command) -> Result<Vec<(f64, f64)>> {
+        let mut samples = Vec::new();
         for _ in 0..rounds {
             let (mut none, mut pending) = (0.0, 0.0);
             for batch in 0..BATCHES_PER_ROUND {
@@ -101,9 +103,9 @@ impl<A: App> Pair<A> {
                     *total += apply(replica, &commands)? / (BATCH * BATCHES_PER_ROUND) as f64;
                 }
             }
-            samples.iter_mut().zip([none, pending, pending / none]).for_each(|(all, new)| all.push(new));
+            samples.push((none, pending));
         }
-        Ok(samples.map(|all| median(&all)))
+        Ok(samples)
     }
 }
 

@@ -8,59 +8,42 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, JoinHandle, Thread};
+use std::task::{Context, Poll, Waker};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use raft_engine::{Engine, LogBatch};
+use synod_benches::figure::{Figure, Row};
+use synod_benches::store::Unpark;
+use synod_benches::store::outcome::{ENTRY_BYTES, Tally};
 use synod_transport::ids::{Position, WriteId};
 use synod_transport::log::{Entry, EntryKind};
 use synod_transport::store::{Batch, LogStore as _};
 use synod_wal::{GroupLog, Options, SharedLog};
 
-use super::contenders::{Contender, Indexed, open_raft_engine, raft_entry};
-use crate::store::outcome::{ENTRY_BYTES, Outcome, Stopwatch, Tally};
+use super::contenders::{Indexed, open_raft_engine, raft_entry};
 
 /// How many groups there are, and how many writes of one entry each has in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     pub(super) groups: u64,
     pub(super) window: u64,
+    pub(super) duration: Duration,
 }
 
-/// An implementation, and how it is used.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Sharing {
-    Ours,
-    RaftEngine,
-    RaftEngineBlocking,
-}
+/// Creates a log in an empty directory and writes to it. Returns how many entries it has counted, and the figures.
+type Round = fn(&Row, &Path, Load) -> Result<(u64, Vec<Figure>)>;
 
-impl Sharing {
-    pub(super) const ALL: [Self; 3] = [Self::Ours, Self::RaftEngine, Self::RaftEngineBlocking];
-
-    pub(super) fn name(self) -> String {
-        match self {
-            Self::Ours => Contender::Ours.name().to_owned(),
-            Self::RaftEngine => Contender::RaftEngine.name().to_owned(),
-            Self::RaftEngineBlocking => format!("{}, blocking", Contender::RaftEngine.name()),
-        }
-    }
-
-    /// Creates a log in an empty directory and writes to it.
-    pub(super) fn write_for(self, folder: &Path, load: Load, duration: Duration) -> Result<Outcome> {
-        match self {
-            Self::Ours => measure(Ours::open(folder, load.groups)?, load, duration),
-            Self::RaftEngine => measure(Threaded::start(open_raft_engine(folder)?), load, duration),
-            Self::RaftEngineBlocking => {
-                let engine = open_raft_engine(folder)?;
-                measure(Blocking { engine, gathered: Gathered::new(), durable: 0 }, load, duration)
-            }
-        }
-    }
-}
+pub(super) const CONTENDERS: [(&str, Round); 3] = [
+    ("synod-wal", |row, folder, load| measure(row, Ours::open(folder, load.groups)?, load)),
+    ("raft-engine 0.4.2", |row, folder, load| measure(row, Threaded::start(open_raft_engine(folder)?), load)),
+    ("raft-engine 0.4.2, blocking", |row, folder, load| {
+        let engine = open_raft_engine(folder)?;
+        measure(row, Blocking { engine, gathered: Gathered::new(), durable: 0 }, load)
+    }),
+];
 
 /// Write `number` of the whole log, counted from 1, appends entry `index` to a group.
 #[derive(Clone, Copy)]
@@ -81,15 +64,15 @@ trait Groups {
 }
 
 /// Waits are timed for one write of each window, so that reading the clock costs little.
-fn measure(mut log: impl Groups, load: Load, duration: Duration) -> Result<Outcome> {
+fn measure(row: &Row, mut log: impl Groups, load: Load) -> Result<(u64, Vec<Figure>)> {
     let write =
         |before| Write { number: before + 1, group: before % load.groups, index: before / load.groups + 1 };
     let (in_flight, mut durable) = (load.groups * load.window, 0);
     let mut since = Instant::now();
     (0..in_flight).try_for_each(|before| log.submit(write(before)))?;
     let mut run = |duration| {
-        let (mut tally, stopwatch) = (Tally::default(), Stopwatch::start());
-        while tally.entries == 0 || since < stopwatch.began + duration {
+        let mut tally = Tally::start();
+        while tally.entries == 0 || since < tally.began + duration {
             for before in durable..durable + in_flight {
                 log.wait(write(before))?;
                 if before == durable {
@@ -101,10 +84,10 @@ fn measure(mut log: impl Groups, load: Load, duration: Duration) -> Result<Outco
             durable += in_flight;
             tally.entries += in_flight;
         }
-        anyhow::Ok(stopwatch.stop(tally))
+        anyhow::Ok((tally.entries, tally.figures(row)))
     };
-    run(duration / 10)?; // warms up
-    let outcome = run(duration)?;
+    run(load.duration / 10)?; // warms up
+    let outcome = run(load.duration)?;
     log.close().map(|()| outcome)
 }
 
@@ -150,14 +133,6 @@ impl Groups for Ours {
     fn close(self) -> Result<()> {
         drop(self.logs);
         self.threads.into_iter().try_for_each(|it| it.join().map_err(|_| anyhow!("a thread panicked")))
-    }
-}
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
     }
 }
 
@@ -268,17 +243,18 @@ mod tests {
 
     #[test]
     fn every_store_has_the_entries_that_were_counted() {
-        for sharing in Sharing::ALL {
-            let (folder, load) = (tempfile::tempdir().unwrap(), Load { groups: 5, window: 2 });
-            let tally = sharing.write_for(folder.path(), load, Duration::from_millis(10)).unwrap().tally;
-            let stored: u64 = if let Sharing::Ours = sharing {
+        let load = Load { groups: 5, window: 2, duration: Duration::from_millis(10) };
+        for (name, round) in CONTENDERS {
+            let folder = tempfile::tempdir().unwrap();
+            let (counted, _) = round(&Row::table("wal"), folder.path(), load).unwrap();
+            let stored: u64 = if name == "synod-wal" {
                 let logs = Ours::open(folder.path(), 5).unwrap().logs;
                 logs.iter().map(|(log, _)| log.summary().last().index.get()).sum()
             } else {
                 let engine = open_raft_engine(folder.path()).unwrap();
                 (1..=5).filter_map(|group| engine.last_index(group)).sum()
             };
-            assert!((1..=stored).contains(&tally.entries), "{sharing:?}");
+            assert!((1..=stored).contains(&counted), "{name}");
         }
     }
 }

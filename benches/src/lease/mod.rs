@@ -1,3 +1,0 @@
-//! Leases that are renewed in memory, and timers that end them.
-
-pub mod suite;
