@@ -11,6 +11,8 @@ use anyhow::{Context as _, Result, ensure};
 use rslock::LockManager;
 use synod::Locks;
 use synod::lock_store::{Postgres, Redis};
+use synod_benches::figure::Row;
+use synod_benches::runner::{print, summarize};
 use synod_kit::{Process, eventually, ports};
 use tokio::task::JoinSet;
 
@@ -64,8 +66,9 @@ async fn main() -> Result<()> {
             tokio::spawn(take_turns(database.name(), database.locks().await?, peer.cloned(), rounds, names))
                 .await??;
         }
-        print("one lock, 200 waiters", database.name(), "", "grants", contend(&database, time).await?, "1/s");
-        print("2000 locks at once", database.name(), "", "time", at_once(&database).await?, "ms");
+        let row = |bench| Row::new(bench, database.name());
+        print(&[row("one lock, 200 waiters").figure("grants", contend(&database, time).await?, "1/s")])?;
+        print(&[row("2000 locks at once").figure("time", at_once(&database).await?, "ms")])?;
     }
     Ok(())
 }
@@ -78,31 +81,19 @@ async fn take_turns(
     rounds: u32,
     names: u32,
 ) -> Result<()> {
-    let (mut our_times, mut peer_times) = (Vec::new(), Vec::new());
+    let (table, mut figures) = (Row::table("lock and release").with("names", names.into()), Vec::new());
+    let figure = |name, time: Duration| table.of(name).figure("median", time.as_secs_f64() * 1e6, "µs");
     for round in 0..rounds {
         let (lock, begun) = (format!("order/{}", round % names), Instant::now());
         ours.try_lock(&lock).await?.release().await;
-        our_times.push(begun.elapsed());
+        figures.push(figure(name, begun.elapsed()));
         if let Some(peer) = &peer {
             let begun = Instant::now();
             peer.unlock(&peer.lock(lock.as_str(), TTL).await?).await;
-            peer_times.push(begun.elapsed());
+            figures.push(figure("rslock 0.10", begun.elapsed()));
         }
     }
-    for (name, mut times) in [(name, our_times), ("rslock 0.10", peer_times)] {
-        times.sort();
-        if let Some(median) = times.get(times.len() / 2) {
-            print(
-                "lock and release",
-                name,
-                &format!("\"names\":{names}"),
-                "median",
-                median.as_secs_f64() * 1e6,
-                "µs",
-            );
-        }
-    }
-    Ok(())
+    print(&summarize(&figures))
 }
 
 /// Grants per second of one lock, for four clients with 50 tasks each.
@@ -140,10 +131,4 @@ async fn at_once(database: &Database) -> Result<f64> {
     }
     releases.join_all().await;
     Ok(elapsed.as_secs_f64() * 1e3)
-}
-
-fn print(bench: &str, implementation: &str, parameters: &str, metric: &str, value: f64, unit: &str) {
-    println!(
-        r#"{{"bench":"{bench}","implementation":"{implementation}","parameters":{{{parameters}}},"metric":"{metric}","value":{value},"unit":"{unit}"}}"#
-    );
 }

@@ -1,37 +1,43 @@
-//! `cargo xtask bench`: builds and runs the benchmarks of each primitive, and prints their figures as tables.
+//! The command line, and the benchmarks that it can name.
 
-use std::fs::File;
-use std::io::BufWriter;
 use std::path::PathBuf;
-use std::process::{ExitStatus, Stdio};
 
-use anyhow::{Context as _, Result, bail};
 use clap::{Parser, ValueEnum};
-use synod_benches::figure::{parse, write_all};
+use synod_benches::figure::Figure;
 use synod_benches::measure::Effort;
-use synod_benches::table::render;
-use xtask::cargo;
 
 /// Compares each primitive with the crates that you would otherwise choose.
 #[derive(Parser, Debug)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
-struct Args {
+pub(crate) struct Args {
     /// The primitive. Without it, all are measured, except for `cluster`, `databases`, `footprint`, `groups`, `large`, `locks` and `sqlite`.
     name: Option<Name>,
     /// Also write each figure to this file, as a line of JSON.
     #[arg(long, value_name = "FILE")]
-    json: Option<PathBuf>,
+    pub(crate) json: Option<PathBuf>,
+    /// Compare with the figures that an earlier run has written with `--json`.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) baseline: Option<PathBuf>,
+    /// Take the figures from this file instead of measuring.
+    #[arg(long, value_name = "FILE", conflicts_with = "json")]
+    pub(crate) from: Option<PathBuf>,
+    /// Measure what docs/performance.md shows, and write its tables and charts. Without a name, this runs every benchmark.
+    #[arg(long, conflicts_with_all = ["quick", "only"])]
+    pub(crate) page: bool,
     #[command(flatten)]
-    effort: Effort,
+    pub(crate) effort: Effort,
     /// Also count instructions. Needs valgrind.
     #[arg(long)]
-    instructions: bool,
+    pub(crate) instructions: bool,
     /// The program `etcd`, which `cluster`, `footprint` and `locks` are compared with.
     #[arg(long, value_name = "FILE")]
     etcd: Option<String>,
+    /// The program `synod-kv` for `cluster` and `footprint` [default: builds it].
+    #[arg(long, value_name = "FILE")]
+    server: Option<String>,
     /// The program `synod-etcd`, which `cluster` then measures with etcd's client.
     #[arg(long, value_name = "FILE")]
-    synod_etcd: Option<String>,
+    pub(crate) synod_etcd: Option<String>,
     /// Another commit to compare with: for `cluster` a directory with its `bench-cluster` and `synod-kv`, and for `sqlite` its `bench-sqlite`.
     #[arg(long, value_name = "PATH")]
     against: Option<String>,
@@ -45,7 +51,7 @@ struct Args {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-enum Name {
+pub(crate) enum Name {
     Clock,
     /// Needs Linux, and downloads Debian's etcd 3.5 and protoc.
     Cluster,
@@ -72,14 +78,35 @@ enum Name {
     Wal,
 }
 
+impl Args {
+    /// The chosen benchmarks. By default, those that need no more than a Rust and a C compiler.
+    pub(crate) fn names(&self) -> Vec<Name> {
+        use Name::{Clock, Idgen, Lease, Membership, Node, Paxos, Raft, Runtime, Transport, Wal};
+        match self.name {
+            Some(name) => vec![name],
+            None if self.page || self.from.is_some() => Name::value_variants().to_vec(),
+            None => vec![Clock, Idgen, Lease, Membership, Node, Paxos, Raft, Runtime, Transport, Wal],
+        }
+    }
+
+    /// Whether a saved figure belongs to a benchmark. Those of release 4 don't say.
+    pub(crate) fn includes(&self, name: Name, figure: &Figure) -> bool {
+        figure.run.as_ref().map_or(self.name.is_some(), |run| run.name == name.text())
+    }
+}
+
 impl Name {
+    pub(crate) fn text(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
     /// The feature of this package that has the benchmarks. Their program is `bench-FEATURE`.
-    fn feature(self) -> String {
-        if self == Self::Paxos { "raft".to_owned() } else { format!("{self:?}").to_lowercase() }
+    pub(crate) fn feature(self) -> String {
+        if self == Self::Paxos { "raft".to_owned() } else { self.text() }
     }
 
     /// Printed above the tables.
-    const fn description(self) -> &'static str {
+    pub(crate) const fn description(self) -> &'static str {
         match self {
             Self::Clock => {
                 "Clocks: CPU time per operation of one thread, and operations per second of two threads that share \
@@ -94,7 +121,7 @@ impl Name {
             }
             Self::Idgen => {
                 "Ids: CPU time per id of one thread, and ids per second of two threads that share one generator. A \
-                 burst\nfits into a single millisecond, and `steady` runs for a whole second."
+                 burst\nfits into a single millisecond, and `steady` takes ids without a pause."
             }
             Self::Footprint => {
                 "Footprint: three processes take 1 GiB of writes to 16 keys, and are killed in between. Then they store 200 MiB \
@@ -146,133 +173,30 @@ impl Name {
         }
     }
 
-    /// The programs that measure it.
-    fn runs(self, args: &Args) -> Vec<Run<'_>> {
-        let run = |more: &[&'static str]| Run {
-            binary: format!("bench-{}", self.feature()),
-            features: self.feature(),
-            flags: [&self.flags(args), more].concat(),
-        };
-        let allocations = Run { binary: "bench-raft-allocations".to_owned(), ..run(&[]) };
-        let mut runs = vec![run(&[])];
-        match self {
-            Self::Idgen => runs.push(Run { features: "idgen-fast-rng".to_owned(), ..run(&["--random"]) }),
-            Self::Paxos => runs.push(allocations),
-            Self::Raft => runs.extend([allocations, run(&[MEMORY_KEPT])]),
-            _ => {}
-        }
-        if args.instructions && matches!(self, Self::Clock | Self::Paxos | Self::Raft) {
-            runs.push(run(&["--instructions"]));
-        }
-        runs
-    }
-
     /// The flags that all its programs get.
-    fn flags(self, args: &Args) -> Vec<&str> {
-        let mut flags = Vec::new();
-        flags.extend(args.effort.quick.then_some("--quick"));
-        flags.extend(args.effort.long.then_some("--long"));
-        if matches!(self, Self::Cluster | Self::Footprint | Self::Locks) {
-            flags.extend(args.etcd.iter().flat_map(|etcd| ["--etcd", etcd]));
-        }
-        if matches!(self, Self::Cluster) {
-            flags.extend(args.synod_etcd.iter().flat_map(|program| ["--synod-etcd", program]));
-        }
-        if matches!(self, Self::Cluster | Self::Sqlite) {
-            flags.extend(args.against.iter().flat_map(|other| ["--against", other]));
-        }
-        if matches!(self, Self::Cluster | Self::Footprint | Self::Sqlite) {
-            flags.extend(args.only.iter().flat_map(|only| ["--only", only]));
-        }
-        match self {
-            Self::Paxos => flags.push("--paxos"),
-            Self::Sqlite => flags.extend(args.database_mb.iter().flat_map(|size| ["--database-mb", size])),
-            _ => {}
+    pub(crate) fn flags(self, args: &Args) -> Vec<&str> {
+        use Name::{Cluster, Footprint, Locks, Node, Paxos, Sqlite};
+        let mut flags = match self {
+            Paxos => vec!["--paxos"],
+            // The other rows take long, and aren't on the page.
+            Cluster if args.page => vec!["--only=puts/leader/", "--only=reads/leader/"],
+            Locks if args.page => vec!["--clients=1", "--clients=256"],
+            Node if args.page => vec!["--callers=4000"],
+            Sqlite if args.page => vec!["--only=inserts"],
+            _ => Vec::new(),
+        };
+        flags.extend(args.effort.choose(Some("--quick"), None, Some("--long")));
+        let options: [(_, &[String], &[Self]); 6] = [
+            ("--etcd", args.etcd.as_slice(), &[Cluster, Footprint, Locks]),
+            ("--server", args.server.as_slice(), &[Cluster, Footprint]),
+            ("--synod-etcd", args.synod_etcd.as_slice(), &[Cluster]),
+            ("--against", args.against.as_slice(), &[Cluster, Sqlite]),
+            ("--only", &args.only, &[Cluster, Footprint, Sqlite]),
+            ("--database-mb", args.database_mb.as_slice(), &[Sqlite]),
+        ];
+        for (flag, values, _) in options.into_iter().filter(|(.., names)| names.contains(&self)) {
+            flags.extend(values.iter().flat_map(|value| [flag, value]));
         }
         flags
     }
-}
-
-/// In a run with this flag, the C library's allocator returns no memory to the system.
-const MEMORY_KEPT: &str = "--memory-kept";
-
-/// The package of `databases`, which is a workspace of its own.
-const RSLOCK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/rslock/Cargo.toml");
-const RSLOCK_TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/rslock");
-
-/// A program to run.
-struct Run<'a> {
-    binary: String,
-    features: String,
-    flags: Vec<&'a str>,
-}
-
-fn main() -> Result<()> {
-    let args = &Args::parse();
-    let create =
-        |path: &PathBuf| File::create(path).with_context(|| format!("can't create {}", path.display()));
-    let mut json = args.json.as_ref().map(create).transpose()?.map(BufWriter::new);
-    for name in names(args) {
-        let mut figures = Vec::new();
-        for run in name.runs(args) {
-            eprintln!("running {} {}", run.binary, run.flags.join(" "));
-            let (lines, status) = output(&run)?;
-            let new =
-                parse(&lines).with_context(|| format!("unexpected output of {} ({status})", run.binary))?;
-            if let Some(json) = &mut json {
-                write_all(&new, json).context("can't write the figures")?;
-            }
-            figures.extend(new);
-            if !status.success() {
-                // A program that fails because of a missed goal has printed all its figures.
-                println!("{}", render(&figures));
-                bail!("{} failed: {status}", run.binary);
-            }
-        }
-        println!("{}\n{}", name.description(), render(&figures));
-    }
-    Ok(())
-}
-
-/// The chosen primitive, or all that need no more than a Rust and a C compiler.
-fn names(args: &Args) -> Vec<Name> {
-    let is_default = |name: &Name| {
-        !matches!(
-            name,
-            Name::Cluster
-                | Name::Databases
-                | Name::Footprint
-                | Name::Groups
-                | Name::Large
-                | Name::Locks
-                | Name::Sqlite
-        )
-    };
-    let all = || Name::value_variants().iter().copied().filter(is_default).collect();
-    args.name.map_or_else(all, |name| vec![name])
-}
-
-/// Runs a program, and returns its output and its exit status.
-fn output(run: &Run<'_>) -> Result<(String, ExitStatus)> {
-    let binary = &run.binary;
-    let mut command = cargo();
-    let package: &[&str] = match &*run.features {
-        "databases" => &["--manifest-path", RSLOCK, "--target-dir", RSLOCK_TARGET],
-        features => &["--package", "synod-benches", "--features", features],
-    };
-    command
-        .args(["run", "--quiet", "--profile", "bench"])
-        .args(package)
-        .args(["--bin", binary, "--"])
-        .args(&run.flags)
-        .stderr(Stdio::inherit());
-    if matches!(&*run.features, "cluster" | "locks") && std::env::var_os("PROTOC").is_none() {
-        command.env("PROTOC", xtask::tools::protoc()?);
-    }
-    if run.flags.contains(&MEMORY_KEPT) {
-        command.env("GLIBC_TUNABLES", "glibc.malloc.mmap_max=0:glibc.malloc.trim_threshold=17179869184");
-    }
-    let output = command.output().context("can't start cargo")?;
-    let lines = String::from_utf8(output.stdout).with_context(|| format!("unexpected output of {binary}"))?;
-    Ok((lines, output.status))
 }
