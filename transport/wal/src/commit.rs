@@ -111,6 +111,12 @@ impl<G: Gathering> CommitQueue<G> {
         (state.submitted, state.groups)
     }
 
+    /// Whether no batch waits for the disk.
+    pub(crate) fn is_idle(&self) -> bool {
+        let state = self.lock();
+        state.durable == state.submitted
+    }
+
     pub(crate) fn has_room(&self) -> bool {
         let state = self.lock();
         state.failed.is_some() || state.waiting_bytes() < self.window_bytes

@@ -19,6 +19,7 @@ use crate::format::{Checkpoint, ENTRY_HEAD, RecordBuilder, SegmentHead};
 use crate::kind::LogKind;
 use crate::log::{Log, Slot, decode_entry};
 use crate::options::Options;
+use crate::reclaim::DeletedFile;
 use crate::recover::{self, Recovery};
 use crate::space::SpaceWait;
 
@@ -50,6 +51,8 @@ pub(crate) struct Shared {
     /// Absent while a group commit is being written, and forever after a failure.
     device: Option<Device>,
     handles: BTreeMap<u64, Arc<dyn Handle>>,
+    /// The removed segments that still take space. `None` without a sync thread, which would free them.
+    pub(crate) deleted: Option<Vec<DeletedFile>>,
     pub(crate) extents: Extents,
     /// Whether the log was asked to continue in a small segment.
     shrinks: bool,
@@ -68,6 +71,8 @@ pub(crate) struct Commit {
     after: Checkpoint,
     /// Segments before this one can be removed once this commit is durable.
     keep_from: u64,
+    /// Freed before the write, because a new segment may need their space.
+    deleted: Vec<DeletedFile>,
 }
 
 impl Engine {
@@ -94,6 +99,7 @@ impl Engine {
             log: Log::new(opened.index, options.cache_bytes),
             device: Some(opened.device),
             handles: opened.handles.into_iter().collect(),
+            deleted: None,
             extents: opened.extents,
             shrinks: false,
             spare: RecordBuilder::default(),
@@ -197,6 +203,17 @@ impl Engine {
         self.queue.wake_sync_thread();
     }
 
+    /// Frees a part of the removed segments, and goes on while no batch waits. The sync thread calls this after each commit.
+    pub(crate) fn reclaim(&self) {
+        while let Some(mut file) = self.queue.with(|shared| shared.deleted.as_mut()?.pop()) {
+            while file.step() {
+                if !self.queue.is_idle() {
+                    return self.queue.with(|shared| shared.deleted.get_or_insert_default().push(file));
+                }
+            }
+        }
+    }
+
     /// Waits until the sync thread has ended, then unlocks the directory.
     pub(crate) fn join(&self) -> Result<(), StoreError> {
         let outcome = self.queue.join();
@@ -230,6 +247,9 @@ impl Engine {
             let is_known = first <= last && shared.log.index.slot(first).is_some();
             if !is_known || shared.log.index.slot(last).is_none() {
                 return Err(StoreError::Missing { first, last });
+            }
+            if shared.log.read_cached(first, last, max_bytes, out) {
+                return Ok(());
             }
             shared.plan_read(first, last, max_bytes, &mut ranges, &mut cached)
         });
@@ -268,18 +288,25 @@ impl Gathering for Shared {
         let keep_from = self.log.index.oldest_segment().unwrap_or(place.segment);
         let after = self.log.index.checkpoint();
         self.extents.live.retain(|segment, _| *segment >= keep_from);
-        Some(Commit { device, record, place, after, keep_from })
+        let deleted = self.deleted.as_mut().filter(|_| place.segment != sequence).map(std::mem::take);
+        Some(Commit { device, record, place, after, keep_from, deleted: deleted.unwrap_or_default() })
     }
 
     fn write_commit(group: &mut Commit) -> Result<(), String> {
-        let Commit { device, record, place, after, keep_from } = group;
+        let Commit { device, record, place, after, keep_from, deleted } = group;
+        deleted.clear();
         device.write(record, *place, *after, *keep_from).map_err(|error| error.to_string())
     }
 
     fn finish_commit(&mut self, group: Commit) {
         let Commit { device, mut record, place, keep_from, .. } = group;
         self.handles.entry(place.segment).or_insert_with(|| Arc::clone(&device.handle));
-        self.handles.retain(|segment, _| *segment >= keep_from);
+        while let Some(oldest) = self.handles.first_entry().filter(|it| *it.key() < keep_from) {
+            let file = DeletedFile(oldest.remove());
+            if let Some(deleted) = &mut self.deleted {
+                deleted.push(file);
+            }
+        }
         self.extents.live.insert(place.segment, Extent { head: device.head, end: device.offset });
         self.extents.damaged.retain(|segment, _| *segment >= keep_from);
         self.device = Some(device);

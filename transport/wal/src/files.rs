@@ -41,6 +41,10 @@ pub(crate) trait Handle: Send + Sync {
     fn first_write_is_slower(&self) -> bool {
         false
     }
+    /// Cuts this many bytes from a longer file that has no name any more, and returns whether it did.
+    fn shorten_if_deleted(&self, _bytes: u64) -> bool {
+        false
+    }
     /// Whether the file, which was opened at this path, has no name any more.
     fn is_deleted(&self, _path: &Path) -> io::Result<bool> {
         Ok(false)
@@ -244,11 +248,26 @@ impl Handle for File {
         let _ = rustix::fs::fadvise(self, offset - offset % PAGE, len, rustix::fs::Advice::DontNeed);
     }
 
+    /// Only on ext4 and XFS, which are known to count links. Another link to the file may be somebody's backup.
+    #[cfg(target_os = "linux")]
+    fn shorten_if_deleted(&self, bytes: u64) -> bool {
+        use std::os::unix::fs::MetadataExt as _;
+        // After an error, closing the file frees it.
+        let deleted =
+            self.metadata().ok().filter(|it| it.nlink() == 0 && it.len() > bytes && is_ext4_or_xfs(self));
+        deleted.is_some_and(|it| self.set_len(it.len() - bytes).is_ok())
+    }
+
     /// ext4 and XFS record which extents are still unwritten. With copy-on-write, every write changes metadata.
     #[cfg(target_os = "linux")]
     fn first_write_is_slower(&self) -> bool {
-        const EXT4_AND_XFS: [rustix::fs::FsWord; 2] = [0xEF53, 0x5846_5342];
-        // This only saves time, so errors don't matter.
-        rustix::fs::fstatfs(self).is_ok_and(|found| EXT4_AND_XFS.contains(&found.f_type))
+        is_ext4_or_xfs(self)
     }
+}
+
+#[cfg(target_os = "linux")]
+fn is_ext4_or_xfs(file: &File) -> bool {
+    const EXT4_AND_XFS: [rustix::fs::FsWord; 2] = [0xEF53, 0x5846_5342];
+    // The callers only save time, so errors don't matter.
+    rustix::fs::fstatfs(file).is_ok_and(|found| EXT4_AND_XFS.contains(&found.f_type))
 }

@@ -16,6 +16,7 @@ mod options;
 mod plain;
 pub mod private;
 mod read_window;
+mod reclaim;
 mod recover;
 mod scrub;
 mod segments;

@@ -406,6 +406,28 @@ impl Log {
         }
     }
 
+    /// Reads entries that the log contains, if the first one is in memory. Returns whether it is.
+    pub(crate) fn read_cached(
+        &self,
+        first: LogIndex,
+        last: LogIndex,
+        max_bytes: usize,
+        out: &mut Vec<Entry>,
+    ) -> bool {
+        let start = self.cache.front().and_then(|it| first.get().checked_sub(it.position.index.get()));
+        let start = start.and_then(|it| usize::try_from(it).ok()).filter(|it| *it < self.cache.len());
+        let Some(entries) = start.map(|start| self.cache.range(start..)) else { return false };
+        let mut bytes = 0usize;
+        let is_wanted = |entry: &&Entry| {
+            let fits = bytes == 0 || bytes.saturating_add(entry.payload.len()) <= max_bytes;
+            bytes = bytes.saturating_add(entry.payload.len().max(1));
+            fits && entry.position.index <= last
+        };
+        let count = entries.clone().take_while(is_wanted).count();
+        out.extend(entries.take(count).cloned());
+        true
+    }
+
     /// The entry, if it is in memory.
     pub(crate) fn cached(&self, index: LogIndex) -> Option<&Entry> {
         let first = self.cache.front()?.position.index.get();

@@ -30,6 +30,7 @@ use crate::extents::unreadable;
 use crate::files::read_only::ReadOnlyFiles;
 use crate::files::{Files, Handle, RealFiles, absolute, is_bad_sector, open_if_exists, owned};
 use crate::format::{later_version, position_at, put, put_position, u32_at, u64_at};
+use crate::reclaim::DeletedFile;
 use crate::scrub::{Latest, Scrubber};
 use crate::state::{fatal, open_dir};
 use installed::{Blocks, HEAD, Installed};
@@ -39,6 +40,8 @@ const MAGIC: [u8; 8] = *b"synodsnp";
 const NAME: &str = "snapshot";
 /// How much is read at a time when opening, in bytes.
 const CHUNK: usize = 1 << 20;
+/// A new snapshot is synced after this many bytes. One sync of all of it would hold up every log on the same device.
+const SYNC_BYTES: u64 = 1 << 20;
 
 /// A [`SnapshotStore`] in its own directory. Opening it verifies the whole snapshot, in chunks of 1 MiB, and each
 /// read verifies what it returns. If the disk is full, the new snapshot is abandoned with [`StoreError::Full`].
@@ -183,8 +186,8 @@ impl FileSnapshotStore {
         is_damage.then(|| old.damage.get_or_init(damage).clone())
     }
 
-    /// Writes the header and the configuration of a complete snapshot, syncs it, and renames it. The rename isn't durable yet.
-    fn publish(&self, mut new: Installed, replaces_damage: bool) -> std::io::Result<()> {
+    /// Writes the header and the configuration of a complete snapshot, syncs it, and renames it. The rename isn't durable yet. Returns the old snapshot.
+    fn publish(&self, mut new: Installed, replaces_damage: bool) -> std::io::Result<Option<Arc<Installed>>> {
         let (head, tail) = &new.frame;
         new.file.write_at(tail, HEAD as u64 + new.meta.len)?;
         new.file.write_at(head, 0)?;
@@ -198,11 +201,7 @@ impl FileSnapshotStore {
         owned::check_unless_damaged(&*self.files, &new.path, MAGIC, replaces_damage)?;
         let mut latest = self.latest.lock();
         self.files.rename(&self.temporary(), &new.path)?;
-        let old = latest.replace(Arc::new(new));
-        // Unlock before dropping the old snapshot, because closing a large unlinked file is slow.
-        drop(latest);
-        drop(old);
-        Ok(())
+        Ok(latest.replace(Arc::new(new)))
     }
 
     fn temporary(&self) -> PathBuf {
@@ -315,7 +314,11 @@ impl SnapshotStore for FileSnapshotStore {
             return Err(StoreError::Misuse("no snapshot is being received"));
         };
         let Some(fresh) = fresh_part(incoming.len, offset, chunk, self.limit)? else { return Ok(()) };
-        if let Err(error) = incoming.file.write_at(fresh, HEAD as u64 + incoming.len) {
+        let is_sync_due = incoming.len % SYNC_BYTES + fresh.len() as u64 >= SYNC_BYTES;
+        let written = incoming.file.write_at(fresh, HEAD as u64 + incoming.len);
+        if let Err(error) =
+            written.and_then(|()| if is_sync_due { incoming.file.sync_data() } else { Ok(()) })
+        {
             return Err(self.fail_incoming(&error));
         }
         incoming.blocks.extend(fresh);
@@ -339,8 +342,12 @@ impl SnapshotStore for FileSnapshotStore {
         check_install(&announced, (at, len, checksum), must_exceed.as_ref())?;
         let (path, frame) = (self.path.clone(), encode(&announced));
         let new = Installed { path, file, meta: announced, frame, blocks, damage: OnceLock::new() };
-        self.publish(new, is_damaged).map_err(|error| self.fail_incoming(&error))?;
-        self.files.sync_dir(&self.dir).map_err(|error| self.fail(&error))
+        let old = self.publish(new, is_damaged).map_err(|error| self.fail_incoming(&error))?;
+        self.files.sync_dir(&self.dir).map_err(|error| self.fail(&error))?;
+        if let Some(old) = old.and_then(Arc::into_inner) {
+            DeletedFile(old.file).finish();
+        }
+        Ok(())
     }
 
     fn abandon(&mut self) -> Result<(), StoreError> {

@@ -109,7 +109,13 @@ impl Drop for WalStore {
 /// The work of a log's sync thread, which calls `pause` after each sync.
 pub(crate) fn sync_work(engine: &Arc<Engine>, pause: impl Fn() + Send + 'static) -> SyncWork {
     let thread = SyncThread(Arc::clone(engine));
-    Box::new(move || thread.0.queue.write_until_closed(pause))
+    engine.queue.with(|shared| shared.deleted = Some(Vec::new()));
+    Box::new(move || {
+        thread.0.queue.write_until_closed(|| {
+            thread.0.reclaim();
+            pause();
+        });
+    })
 }
 
 /// Notices the end of the sync thread, even if it never ran.
