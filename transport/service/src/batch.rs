@@ -206,6 +206,7 @@ impl Drop for Batch {
 impl Future for Ticket {
     type Output = Result<Bytes, (Bytes, Option<Answer>)>;
 
+    #[inline]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
         let mut state = lock(&this.state);
@@ -244,6 +245,12 @@ impl State {
             return None;
         }
         call.request.append_to(&mut self.buffer);
+        if at == 1 {
+            // Others will probably follow, with similar requests. Growing step by step would copy them again and again.
+            let expected = call.in_flight.min(MAX_CALLS);
+            self.places.reserve(expected);
+            self.buffer.reserve(MAX_BYTES.min(expected * start));
+        }
         let request = start..self.buffer.len();
         self.places.push(Place {
             request,
@@ -260,6 +267,7 @@ impl State {
     }
 
     /// Changes a place that is waiting, and returns its waker.
+    #[inline]
     fn end(&mut self, at: usize, stage: Stage) -> Option<Waker> {
         let place = self.places.get_mut(at)?;
         let Stage::Waiting(caller) = &mut place.stage else { return None };

@@ -14,7 +14,7 @@ use crate::answer::Ask;
 use crate::app::App;
 use crate::cluster::{Cluster, retry};
 use crate::codec::{Format, MARK};
-use crate::connection::{Abandoned, ClientSession};
+use crate::connection::{Abandoned, ClientSession, Turn};
 use crate::error::CallError;
 use crate::extension::Fence;
 use crate::query::{self, Freshness, Query};
@@ -101,7 +101,8 @@ impl<A: App> Client<A> {
         fence: impl Into<Fence>,
         command: &A::Command,
     ) -> Result<A::Reply, CallError> {
-        self.execute(Some(fence.into().into_bytes()), command).await
+        let fence = fence.into().into_bytes();
+        self.execute(Some(&fence), command).await
     }
 
     /// Runs a typed query. The reply reflects every command that was acknowledged before.
@@ -168,21 +169,29 @@ impl<A: App> Client<A> {
         self.question(question, Ask::Stale).await
     }
 
-    async fn execute(&self, fence: Option<Bytes>, command: &A::Command) -> Result<A::Reply, CallError> {
+    async fn execute(&self, fence: Option<&[u8]>, command: &A::Command) -> Result<A::Reply, CallError> {
         let _open = self.cluster().enter().map_err(CallError::Unavailable)?;
         let deadline = self.deadline();
         loop {
-            let mut turn = self.connection.turn(&self.abandoned, deadline).await?;
-            let (format, command) = self.encode(command, fence.is_some(), deadline).await?;
-            let attempt = self.connection.begin(turn.request(fence.as_deref(), format, &command)?, deadline);
-            drop(command);
-            if let Some(outcome) = self.connection.call(&mut turn, attempt, deadline).await? {
-                return reply_in(format, &outcome, CallError::NoReply);
+            let mut turn = Turn::new(&self.abandoned);
+            if !self.connection.try_turn(&mut turn) {
+                self.connection.wait_for_turn(&mut turn, deadline).await?;
+            }
+            let (format, attempt) = {
+                let (format, command) = match self.connection.slots.format() {
+                    Some(Format::Cbor) => (Format::Cbor, encode(Format::Cbor, command)?),
+                    _ => Box::pin(self.encode(command, fence.is_some(), deadline)).await?,
+                };
+                (format, self.connection.begin(turn.request(fence, format, &command)?, deadline))
+            };
+            let (reply, in_doubt) = attempt.await?;
+            if let Some(outcome) = self.connection.finish(&mut turn, &reply, in_doubt)? {
+                return reply_in(format, outcome, CallError::NoReply);
             }
         }
     }
 
-    /// Encodes a command in the cluster's format.
+    /// Encodes a command for a cluster that may use postcard.
     async fn encode(
         &self,
         command: &A::Command,

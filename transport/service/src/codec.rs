@@ -49,19 +49,21 @@ pub enum Format {
 
 impl Format {
     /// Appends to `out`.
+    #[inline]
     pub(crate) fn encode<T: Serialize>(
         self,
         value: &T,
         limits: Limits,
-        out: Vec<u8>,
-    ) -> Result<Vec<u8>, CodecError> {
+        out: &mut Vec<u8>,
+    ) -> Result<(), CodecError> {
         match self {
-            Self::Postcard => positional::append(value, out),
-            Self::Cbor => cbor::append(value, limits, out),
+            Self::Postcard => positional::append(value, core::mem::take(out)).map(|bytes| *out = bytes),
+            Self::Cbor => cbor::append_to(value, limits, out),
         }
     }
 
     /// Fails if bytes are left over, or if a value would be dropped or misread.
+    #[inline]
     pub(crate) fn decode<T: Serialize + DeserializeOwned>(
         self,
         bytes: &[u8],

@@ -1,11 +1,13 @@
 //! The session that all clones of a client share. It handles commands and queries as bytes, so it doesn't depend on the application.
 
 use core::fmt;
+use core::pin::Pin;
+use core::task::{Context, Poll, ready};
 use core::time::Duration;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use futures_core::future::BoxFuture;
 use synod_transport::time::Instant;
 use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
@@ -56,10 +58,13 @@ pub(crate) struct Turn<'a> {
     permits: [Option<SemaphorePermit<'a>>; 2],
 }
 
-/// The first attempt of a command.
-pub(crate) enum Attempt {
-    Alone(Bytes),
-    InBatch(Ticket),
+/// A reply, and whether an earlier attempt may have taken effect.
+type Replied = Result<(Bytes, bool), CallError>;
+
+/// A command on its way. This future is small, because thousands of callers take turns in the processor's cache.
+pub(crate) enum Attempt<'a> {
+    InBatch(Ticket, &'a ClientSession, Instant),
+    Alone(BoxFuture<'a, Replied>),
 }
 
 impl ClientSession {
@@ -75,21 +80,8 @@ impl ClientSession {
         })
     }
 
-    /// Waits until a command may be sent, and opens a session if necessary.
-    pub(crate) async fn turn<'a>(
-        &'a self,
-        abandoned: &'a Abandoned,
-        deadline: Instant,
-    ) -> Result<Turn<'a>, CallError> {
-        let mut turn = Turn { reserved: None, abandoned, permits: [None, None] };
-        if !self.try_turn(&mut turn) {
-            self.find_session_boxed(&mut turn, deadline).await?;
-        }
-        Ok(turn)
-    }
-
     /// Takes what is available at once, and returns whether that is all.
-    fn try_turn<'a>(&'a self, turn: &mut Turn<'a>) -> bool {
+    pub(crate) fn try_turn<'a>(&'a self, turn: &mut Turn<'a>) -> bool {
         turn.permits[0] = turn.permits[0].take().or_else(|| self.in_flight.try_acquire().ok());
         if turn.permits[0].is_some() {
             let abandoned = turn.abandoned.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -98,8 +90,10 @@ impl ClientSession {
         turn.reserved.is_some() && self.slots.format() != Some(Format::Postcard)
     }
 
-    /// Boxes `find_session`. That keeps the caller's future small, and the code is compiled in this crate instead of in every program.
-    fn find_session_boxed<'a, 't>(
+    /// Waits until a command may be sent, and opens a session if necessary.
+    ///
+    /// The box keeps the caller's future small, and the code is compiled in this crate instead of in every program.
+    pub(crate) fn wait_for_turn<'a, 't>(
         &'a self,
         turn: &'t mut Turn<'a>,
         deadline: Instant,
@@ -149,41 +143,29 @@ impl ClientSession {
     }
 
     /// Lets a [`Turn::request`] join a batch, unless no other command is in flight.
-    pub(crate) fn begin(&self, request: Request<'_>, deadline: Instant) -> Attempt {
+    pub(crate) fn begin(&self, request: Request<'_>, deadline: Instant) -> Attempt<'_> {
         let in_flight = MAX_IN_FLIGHT - self.in_flight.available_permits();
         let call = NewCall { request, deadline, in_flight };
         let ticket = (in_flight > 1).then(|| self.cluster.join_batch(&call)).flatten();
-        ticket.map_or_else(|| Attempt::Alone(call.request.encode()), Attempt::InBatch)
+        match ticket {
+            Some(ticket) => Attempt::InBatch(ticket, self, deadline),
+            None => self.call_alone((call.request.encode(), None), deadline),
+        }
     }
 
-    /// Boxed, so that the futures of a batch's callers stay small.
-    fn call_alone(
-        &self,
-        (request, first): (Bytes, Option<Answer>),
-        deadline: Instant,
-    ) -> BoxFuture<'_, Result<(Bytes, bool), CallError>> {
-        Box::pin(async move { retry_after(first, &*self.cluster, &Ask::Call(request), deadline).await })
+    fn call_alone(&self, (request, first): (Bytes, Option<Answer>), deadline: Instant) -> Attempt<'_> {
+        Attempt::Alone(Box::pin(async move {
+            retry_after(first, &*self.cluster, &Ask::Call(request), deadline).await
+        }))
     }
 
     /// Completes a command. Returns its outcome, or `None` if the session had expired before the command had any effect.
-    pub(crate) async fn call(
+    pub(crate) fn finish<'r>(
         &self,
         turn: &mut Turn<'_>,
-        attempt: Attempt,
-        deadline: Instant,
-    ) -> Result<Option<Bytes>, CallError> {
-        let first = match attempt {
-            Attempt::Alone(request) => Err((request, None)),
-            Attempt::InBatch(ticket) => ticket.await,
-        };
-        let (reply, in_doubt) = match first {
-            Ok(reply) => (reply, false),
-            Err(unfinished) => self.call_alone(unfinished, deadline).await?,
-        };
-        self.finish(turn, reply, in_doubt)
-    }
-
-    fn finish(&self, turn: &mut Turn<'_>, reply: Bytes, in_doubt: bool) -> Result<Option<Bytes>, CallError> {
+        reply: &'r [u8],
+        in_doubt: bool,
+    ) -> Result<Option<&'r [u8]>, CallError> {
         let reply = self.read_reply(reply)?;
         let reserved = turn.reserved.take().ok_or_else(no_session)?;
         match reply {
@@ -244,7 +226,7 @@ impl ClientSession {
 
     async fn open(&self, deadline: Instant) -> Result<Reserved, CallError> {
         let opened = retry(&*self.cluster, &Ask::Call(Request::Open.encode()), deadline).await;
-        match opened.and_then(|(reply, _)| self.read_reply(reply)) {
+        match opened.and_then(|(reply, _)| self.read_reply(&reply).map(|it| it.map(drop))) {
             Ok(Reply::Opened(session)) => Ok(self.slots.add(session)),
             Ok(_) => Err(CallError::Reply),
             // The session may have been opened, but an unused one does no harm. The command itself wasn't sent, so its outcome is known.
@@ -253,20 +235,41 @@ impl ClientSession {
         }
     }
 
-    fn read_reply(&self, mut bytes: Bytes) -> Result<Reply<Bytes>, CallError> {
-        let (reply, format) = Reply::decode(&bytes).map_err(|error| CallError::unreadable(&error))?;
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn read_reply<'r>(&self, bytes: &'r [u8]) -> Result<Reply<&'r [u8]>, CallError> {
+        let (reply, format) = Reply::decode(bytes).map_err(|error| CallError::unreadable(&error))?;
         self.slots.learn(format);
-        // The outcome is the tail of the reply, so it can share the reply's buffer.
-        Ok(reply.map(<[u8]>::len).map(|len| {
-            bytes.advance(bytes.len().saturating_sub(len));
-            bytes
-        }))
+        Ok(reply)
     }
 }
 
-impl Turn<'_> {
+impl Future for Attempt<'_> {
+    type Output = Replied;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Replied> {
+        let this = self.get_mut();
+        loop {
+            match this {
+                Self::Alone(call) => return call.as_mut().poll(cx),
+                Self::InBatch(ticket, session, deadline) => match ready!(Pin::new(ticket).poll(cx)) {
+                    Ok(reply) => return Poll::Ready(Ok((reply, false))),
+                    Err(unfinished) => *this = session.call_alone(unfinished, *deadline),
+                },
+            }
+        }
+    }
+}
+
+impl<'t> Turn<'t> {
+    /// A turn that has nothing yet.
+    #[inline]
+    pub(crate) fn new(abandoned: &'t Abandoned) -> Self {
+        Self { reserved: None, abandoned, permits: [None, None] }
+    }
+
     /// Gives a command the slot's next sequence number. A retry reuses the number, and a later command gets a higher one even if this
     /// one was abandoned.
+    #[inline]
     pub(crate) fn request<'a>(
         &mut self,
         fence: Option<&'a [u8]>,

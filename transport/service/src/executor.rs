@@ -17,7 +17,7 @@ use crate::panics::catch;
 use crate::reply::{failure, outcome_in, refused};
 use crate::state::Note;
 use crate::timers::Timers;
-use crate::verdict::{Attempt, Executed, Held};
+use crate::verdict::{Attempt, Held};
 
 #[derive(Debug)]
 pub(crate) struct Executor<A> {
@@ -51,6 +51,14 @@ pub(crate) struct Command<'a, A: App> {
     decoded: Option<(A::Command, Option<Vec<u8>>)>,
 }
 
+impl<'a, A: App> Command<'a, A> {
+    /// A command of a current client, which has been decoded already.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    pub(crate) fn decoded(index: u64, format: Format, bytes: &'a [u8], command: A::Command) -> Self {
+        Self { index, encoding: (format, None), bytes, decoded: Some((command, None)) }
+    }
+}
+
 impl<A: App> Executor<A> {
     pub(crate) fn new(app: A, timers: Timers, is_stored: bool) -> Self {
         let (feed, skipped, uncommitted) =
@@ -78,7 +86,7 @@ impl<A: App> Executor<A> {
 
     /// Executes a command, and fills the empty buffer with the outcome in the format `reply`. `cluster` is the format of new timers.
     /// Returns the reason of a refusal.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn run(
         &mut self,
         command: Command<'_, A>,
@@ -91,14 +99,16 @@ impl<A: App> Executor<A> {
             return Ok(None);
         };
         let moment = self.timers.moment(index, cluster);
-        let buffer = core::mem::take(outcome);
-        let Executed { outcome: executed, changes } = if A::IS_SQL_APP {
-            self.judge(decoded, (encoding, bytes), (moment, reply), buffer)?
+        let mut cx = Context::new(moment);
+        let executed = if A::IS_SQL_APP {
+            let judged = self.judge(decoded, (encoding, bytes), (moment, reply), core::mem::take(outcome))?;
+            cx.changes = judged.changes;
+            judged.outcome.map(|encoded| *outcome = encoded)
         } else {
-            self.attempt(decoded, (moment, reply), buffer)?
+            self.execute(decoded, &mut cx, reply, outcome)?
         };
-        *outcome = match executed {
-            Ok(encoded) => encoded,
+        match executed {
+            Ok(()) => {}
             Err(error) if error.is_local => return Err(self.fail_at(index, &error)),
             Err(error) => {
                 if A::IS_SQL_APP && error.has_rolled_back {
@@ -106,11 +116,11 @@ impl<A: App> Executor<A> {
                     self.recover()?;
                 }
                 *outcome = refused(&error.cause);
-                return keep_next_runs(&mut self.timers, changes, moment, error);
+                return keep_next_runs(&mut self.timers, cx.changes, moment, error);
             }
-        };
-        if !changes.is_empty() {
-            change_timers(&mut self.timers, changes, moment)?;
+        }
+        if !cx.changes.is_empty() {
+            change_timers(&mut self.timers, cx.changes, moment)?;
         }
         if let Some(uncommitted) = &mut self.uncommitted {
             uncommitted.push((moment, encoding, bytes.to_vec()));
@@ -121,19 +131,16 @@ impl<A: App> Executor<A> {
     }
 
     /// Runs the application's code, and encodes its reply into the empty buffer.
-    #[inline]
-    fn attempt(
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn execute(
         &mut self,
         command: A::Command,
-        (moment, reply): (Moment, Format),
-        buffer: Vec<u8>,
-    ) -> Result<Executed, StoreError> {
-        let mut cx = Context::new(moment);
-        let executed = catch(|| self.app.execute(command, &mut cx).map(|it| outcome_in(buffer, reply, &it)));
-        Ok(Executed {
-            outcome: executed.map_err(|panic| panicked(moment.index, &panic))?,
-            changes: cx.changes,
-        })
+        cx: &mut Context<A>,
+        reply: Format,
+        outcome: &mut Vec<u8>,
+    ) -> Result<Result<(), ApplyError>, StoreError> {
+        let executed = catch(|| self.app.execute(command, cx).map(|it| outcome_in(outcome, reply, &it)));
+        executed.map_err(|panic| panicked(cx.index(), &panic))
     }
 
     pub(crate) fn adopt(&mut self, index: u64, settings: &[u8]) -> Result<(), StoreError> {

@@ -3,10 +3,12 @@
 mod answering;
 mod comparing;
 mod configuring;
+mod prefetching;
 mod restoring;
 
 use core::time::Duration;
 use std::any::Any;
+use std::collections::VecDeque;
 use std::io::Read;
 use std::path::Path;
 
@@ -19,7 +21,7 @@ use synod_transport::store::StoreError;
 use crate::app::App;
 use crate::codec::{Format, Legacy, Limits, VERSION};
 use crate::database::{Database, owner_note, take_owner};
-use crate::executor::{Executor, unreadable};
+use crate::executor::{Command, Executor, unreadable};
 use crate::extension::{Extension, Hosted};
 use crate::feed::Feed;
 use crate::guard;
@@ -247,13 +249,15 @@ impl<A: App> Replica<A> {
         }
     }
 
-    /// Applies one entry. `outcome` must be empty, and the reply borrows from it.
+    /// Applies one entry. `outcome` must be empty, and the reply borrows from it. `ahead` begins with its command, unless it is empty.
     fn execute<'a>(
         &mut self,
         entry: &Entry,
+        ahead: &mut VecDeque<A::Command>,
         outcome: &'a mut Vec<u8>,
     ) -> Result<Reply<&'a [u8]>, StoreError> {
         let index = entry.position.index.get();
+        let decoded = if const { A::PREFETCH.is_some() } { ahead.pop_front() } else { None };
         let (condition, request) = guard::split(&entry.payload);
         let (owner, request) = Request::decode_owned(request).map_err(|error| unreadable(index, &error))?;
         if let Some(condition) = condition {
@@ -272,7 +276,10 @@ impl<A: App> Replica<A> {
             }
             Request::Call(Call { client, slot, number, fence, format, command }) => {
                 // Decode the command even if it is a retry, so that all nodes that can't read it stall at the same entry.
-                let command = self.executor.read(index, format, command, number < FIRST_NUMBER)?;
+                let command = match decoded {
+                    Some(decoded) => Command::decoded(index, format, command, decoded),
+                    None => self.executor.read(index, format, command, number < FIRST_NUMBER)?,
+                };
                 let is_admitted =
                     fence.map_or(Ok(true), |fence| self.extension.get().map(|it| it.admits(fence)))?;
                 self.sessions.once(index, (client, slot, number), outcome, |outcome| {
@@ -366,10 +373,17 @@ impl<A: App> Replica<A> {
         outcome.reserve(REPLY_BYTES);
         let answered = if has_callers { commands.len().min(REPLIES_PER_BUFFER) } else { 0 };
         let mut encoded = BytesMut::with_capacity(answered * REPLY_BYTES);
-        for entry in commands {
+        let mut ahead = VecDeque::new();
+        for (at, entry) in commands.iter().enumerate() {
+            if const { A::PREFETCH.is_some() } && ahead.is_empty() {
+                self.prefetch(commands.get(at..).unwrap_or_default(), &mut ahead);
+            }
             outcome.clear();
-            let reply = self.execute(entry, &mut outcome)?;
-            replies.push(if has_callers { reply.encode(self.format, &mut encoded) } else { Bytes::new() });
+            let reply = self.execute(entry, &mut ahead, &mut outcome)?;
+            match has_callers {
+                true => replies.push(reply.encode(self.format, &mut encoded)),
+                false => replies.extend([const { Bytes::new() }]),
+            }
             self.last = entry.position.index.get();
             if A::IS_SQL_APP && self.app().logged_settings().is_some_and(Settings::need_commit) {
                 self.commit_changes()?;

@@ -50,7 +50,18 @@ impl<'a> Reply<&'a [u8]> {
         buffer.split().freeze()
     }
 
+    #[inline]
     pub(crate) fn decode(bytes: &'a [u8]) -> Result<(Self, Format), CodecError> {
+        // Most replies are a short outcome from a cluster that uses CBOR.
+        match bytes {
+            [0x81, 0, len @ ..MORE, outcome @ ..] if outcome.len() == usize::from(*len) => {
+                Ok((Self::Done(outcome), Format::Cbor))
+            }
+            _ => Self::decode_any(bytes),
+        }
+    }
+
+    fn decode_any(bytes: &'a [u8]) -> Result<(Self, Format), CodecError> {
         let is_cbor = bytes.first().is_some_and(|variant| variant & MORE != 0);
         match postcard::take_from_bytes(bytes).map_err(CodecError::new)? {
             (reply, []) => Ok((reply, if is_cbor { Format::Cbor } else { Format::Postcard })),
@@ -82,14 +93,17 @@ fn put_varint(buffer: &mut BytesMut, mut number: u64) {
 
 /// Encodes what the application has replied. If that fails, the client learns why, and the node continues.
 pub(crate) fn outcome(format: Format, reply: &impl Serialize) -> Vec<u8> {
-    outcome_in(Vec::with_capacity(64), format, reply)
+    let mut buffer = Vec::with_capacity(64);
+    outcome_in(&mut buffer, format, reply);
+    buffer
 }
 
 /// Like [`outcome`], in an empty buffer.
 #[inline]
-pub(crate) fn outcome_in(buffer: Vec<u8>, format: Format, reply: &impl Serialize) -> Vec<u8> {
-    let unsent = |error| failure(&format!("the reply can't be encoded: {}", format.advise(&error)));
-    format.encode(reply, Limits::MESSAGE, buffer).unwrap_or_else(unsent)
+pub(crate) fn outcome_in(buffer: &mut Vec<u8>, format: Format, reply: &impl Serialize) {
+    if let Err(error) = format.encode(reply, Limits::MESSAGE, buffer) {
+        *buffer = failure(&format!("the reply can't be encoded: {}", format.advise(&error)));
+    }
 }
 
 /// An outcome without a reply.

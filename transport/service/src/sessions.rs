@@ -81,6 +81,16 @@ impl StoredReply {
         start.copy_from_slice(reply);
         Self::Short(len, bytes)
     }
+
+    /// Overwrites a short reply in place. Moving a new one here would stall the processor, which has only just written its bytes.
+    fn set(&mut self, reply: &[u8]) {
+        match self {
+            Self::Short(len, bytes) if usize::from(*len) == reply.len() => {
+                bytes.iter_mut().zip(reply).for_each(|(stored, byte)| *stored = *byte);
+            }
+            _ => *self = Self::new(reply),
+        }
+    }
 }
 
 impl Deref for StoredReply {
@@ -119,7 +129,7 @@ impl Sessions {
 
     /// Executes a request, or finds the stored reply if it was already executed. Both fill the empty buffer `outcome`. After an error,
     /// the request doesn't count as executed.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn once<'a>(
         &mut self,
         index: u64,
@@ -243,7 +253,10 @@ impl Session {
         let Some(slot) = self.slots.get_mut(usize::from(slot)) else { return };
         *bytes = *bytes - slot.len() + reply.map_or(0, <[u8]>::len);
         (slot.key, slot.number) = (key, number);
-        slot.reply = reply.map(StoredReply::new);
+        match (&mut slot.reply, reply) {
+            (Some(stored), Some(reply)) => stored.set(reply),
+            (stored, reply) => *stored = reply.map(StoredReply::new),
+        }
     }
 
     fn bytes(&self) -> usize {

@@ -42,6 +42,7 @@ pub(crate) struct Reserved {
 }
 
 impl Slots {
+    #[inline]
     pub(crate) fn format(&self) -> Option<Format> {
         match self.format.load(Ordering::Acquire) {
             POSTCARD => Some(Format::Postcard),
@@ -51,10 +52,13 @@ impl Slots {
     }
 
     pub(crate) fn learn(&self, format: Format) {
-        self.format.store(if format == Format::Cbor { CBOR } else { POSTCARD }, Ordering::Release);
+        if self.format() != Some(format) {
+            self.format.store(if format == Format::Cbor { CBOR } else { POSTCARD }, Ordering::Release);
+        }
     }
 
     /// `None` if that takes another session. In format version 2, each has a single slot.
+    #[inline]
     pub(crate) fn reserve(self: &Arc<Self>) -> Option<Reserved> {
         let mut known = self.lock();
         let slot = known.free.pop().or_else(|| {

@@ -4,4 +4,5 @@
 mod batches;
 mod execute;
 mod formats;
+mod prefetch;
 mod service;

@@ -135,6 +135,7 @@ pub fn decode<M: Message>(frame: Bytes, entries: &mut Vec<Entry>) -> Result<M, W
     Ok(message)
 }
 
+#[inline]
 fn decode_entry(position: Position, reader: &mut Reader) -> Result<Entry, WireError> {
     let head = reader.u32()?;
     let number = head >> LENGTH_BITS;

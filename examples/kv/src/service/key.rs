@@ -26,6 +26,12 @@ impl Key {
         bytes.first_chunk().copied().map(u128::from_be_bytes)
     }
 
+    #[cold]
+    #[inline(never)]
+    fn cmp_bytes(&self, other: &Self) -> Ordering {
+        self.bytes().cmp(other.bytes())
+    }
+
     fn bytes(&self) -> &[u8] {
         match self {
             Self::Short(len, bytes) => bytes.get(..usize::from(*len)).unwrap_or_default(),
@@ -34,13 +40,14 @@ impl Key {
     }
 }
 
-impl From<Bytes> for Key {
-    fn from(key: Bytes) -> Self {
+impl From<&Bytes> for Key {
+    #[inline]
+    fn from(key: &Bytes) -> Self {
         let mut bytes = [0; SHORT_BYTES];
         let Some((start, len)) = bytes.get_mut(..key.len()).zip(u8::try_from(key.len()).ok()) else {
-            return Self::Long(key);
+            return Self::Long(key.clone());
         };
-        start.copy_from_slice(&key);
+        start.copy_from_slice(key);
         Self::Short(len, bytes)
     }
 }
@@ -71,8 +78,14 @@ impl Ord for Key {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         match (self.start(), other.start()) {
-            (Some(own), Some(other)) if own != other => own.cmp(&other),
-            _ => self.bytes().cmp(other.bytes()),
+            (Some(own), Some(other)) if own != other => {
+                if own < other {
+                    Ordering::Less
+                } else {
+                    Ordering::Greater
+                }
+            }
+            _ => self.cmp_bytes(other),
         }
     }
 }
@@ -97,6 +110,6 @@ impl Serialize for Key {
 
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Bytes::deserialize(deserializer).map(Self::from)
+        Bytes::deserialize(deserializer).map(|key| Self::from(&key))
     }
 }

@@ -43,6 +43,7 @@ const ALIVE: u8 = 4;
 const FIRST_VARIANT: u8 = 0;
 
 const READ_BYTES: usize = 16 << 10;
+const BURST_BYTES: usize = 64 << 10;
 
 /// One frame after the greeting.
 #[derive(PartialEq, Eq, Debug)]
@@ -272,6 +273,11 @@ impl Wire {
         let closed = || io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed");
         let frame = ready!(self.input.poll_next_unpin(cx)).ok_or_else(closed)??;
         self.received += frame.len() as u64 + 1;
+        // A full buffer suggests that more frames wait. The codec would make room for only one of them before its next read.
+        let input = self.input.read_buffer_mut();
+        if input.len() == input.capacity() && input.len() < frame.len() && frame.len() < READ_BYTES {
+            input.reserve(BURST_BYTES);
+        }
         Poll::Ready(Ok(frame))
     }
 

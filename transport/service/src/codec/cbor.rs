@@ -46,8 +46,16 @@ pub(super) fn encode(value: &impl Serialize, limits: Limits) -> Result<Vec<u8>, 
 }
 
 #[inline]
-pub(super) fn append(value: &impl Serialize, limits: Limits, out: Vec<u8>) -> Result<Vec<u8>, CodecError> {
-    write::write(value, Encoded::plain(out), limits.depth).map(|encoded| encoded.bytes)
+fn append(value: &impl Serialize, limits: Limits, mut out: Vec<u8>) -> Result<Vec<u8>, CodecError> {
+    append_to(value, limits, &mut out).map(|()| out)
+}
+
+#[inline]
+pub(super) fn append_to(value: &impl Serialize, limits: Limits, out: &mut Vec<u8>) -> Result<(), CodecError> {
+    let mut encoded = Encoded::plain(core::mem::take(out));
+    let written = write::write_to(value, &mut encoded, limits.depth);
+    *out = encoded.bytes;
+    written
 }
 
 /// Encodes a state into a pipe, and checks it [in pieces](pieces) if that is possible.

@@ -49,7 +49,8 @@ impl Pipe {
     /// Returns the checksum of all that was written.
     pub(super) fn flush(&mut self) -> Result<Checksum, CodecError> {
         self.sent = self.sent.with(&self.chunk);
-        let chunk = core::mem::take(&mut self.chunk);
+        let room = Vec::with_capacity(self.chunk.len());
+        let chunk = core::mem::replace(&mut self.chunk, room);
         self.sender.send(chunk).map_err(|_| CodecError::new("its bytes can't be written"))?;
         Ok(self.sent)
     }

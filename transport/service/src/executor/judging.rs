@@ -5,7 +5,7 @@ use synod_transport::store::StoreError;
 use super::{Encoding, Executor, panicked, unreadable};
 use crate::app::App;
 use crate::codec::Format;
-use crate::context::Moment;
+use crate::context::{Context, Moment};
 use crate::settings::Settings;
 use crate::verdict::{Attempt, Executed, Extent, Held, refusal};
 
@@ -56,6 +56,18 @@ impl<A: App> Executor<A> {
     /// Whether the open transaction has a command that may still be refused.
     pub(crate) fn holds_result(&self) -> bool {
         self.held.as_ref().is_some_and(|it| it.executed.is_some())
+    }
+
+    /// Like [`execute`](Self::execute), with a result that can be held back.
+    fn attempt(
+        &mut self,
+        command: A::Command,
+        (moment, reply): (Moment, Format),
+        mut buffer: Vec<u8>,
+    ) -> Result<Executed, StoreError> {
+        let mut cx = Context::new(moment);
+        let executed = self.execute(command, &mut cx, reply, &mut buffer)?;
+        Ok(Executed { outcome: executed.map(|()| buffer), changes: cx.changes })
     }
 
     fn prepare(&mut self, attempt: Attempt) {

@@ -37,11 +37,11 @@ pub(super) enum Scalar {
 }
 
 /// The major types of the most common items (RFC 8949, section 3.1).
-const UNSIGNED: u8 = 0;
+pub(super) const UNSIGNED: u8 = 0;
 pub(super) const BYTES: u8 = 2;
 pub(super) const TEXT: u8 = 3;
-const ARRAY: u8 = 4;
-const MAP: u8 = 5;
+pub(super) const ARRAY: u8 = 4;
+pub(super) const MAP: u8 = 5;
 
 /// The major type of the next item, its argument, and the length of both. `None` if it has no argument, or the input ends.
 #[cfg_attr(not(debug_assertions), inline(always))]

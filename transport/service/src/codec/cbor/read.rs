@@ -5,7 +5,6 @@
 )]
 
 use core::any::type_name;
-use core::mem::take;
 use core::num::Saturating;
 use core::ops::Range;
 use std::borrow::Cow;
@@ -105,15 +104,21 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
     /// Reads the next item, whatever it is. The visitor refuses what it doesn't expect.
     #[inline]
     fn item<V: Visitor<'de>>(&mut self, visitor: V) -> Read<V::Value> {
+        self.item_with(&Expected::default(), visitor)
+    }
+
+    /// The same, for a type that may have fields.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn item_with<V: Visitor<'de>>(&mut self, fields: &Expected, visitor: V) -> Read<V::Value> {
         self.input.visit(self.depth, (type_name::<V>(), type_name::<V::Value>()));
         match self.input.head()? {
             Head::Array(left) => {
-                let mut items = self.items(left);
+                let mut items = self.items(left, fields);
                 let value = visitor.visit_seq(&mut items)?;
                 items.finish().map(|()| value)
             }
             Head::Map(left) => {
-                let mut items = self.items(left);
+                let mut items = self.items(left, fields);
                 let value = visitor.visit_map(&mut items)?;
                 items.finish().map(|()| value)
             }
@@ -123,8 +128,9 @@ impl<'de, I: Input<'de>> Reader<'de, I> {
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
-    fn items(&mut self, left: Option<u64>) -> Items<'_, 'de, I> {
-        Items { left, fields: take(&mut self.fields), reader: self }
+    fn items(&mut self, left: Option<u64>, fields: &Expected) -> Items<'_, 'de, I> {
+        (self.fields.names, self.fields.map) = (&[], None);
+        Items { left, fields: *fields, reader: self }
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
@@ -331,8 +337,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
         names: Names,
         visitor: V,
     ) -> Read<V::Value> {
-        self.fields = Expected { owner, names, map: self.input.offset() };
-        self.item(visitor)
+        self.item_with(&Expected { owner, names, map: self.input.offset() }, visitor)
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
@@ -382,6 +387,10 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
     /// Also accepts a packed sequence. Some types write a `Vec<u8>` and ask for bytes.
     #[inline]
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+        if matches!(self.input.initial_byte(), Some(0x40..=0x5b)) {
+            self.input.visit(self.depth, (type_name::<V>(), type_name::<V::Value>()));
+            return self.input.visit_bytes(visitor);
+        }
         self.skip_tag(tags::U8_ARRAY)?;
         self.item(visitor)
     }
@@ -403,7 +412,7 @@ impl<'de, I: Input<'de>> Deserializer<'de> for &mut Reader<'de, I> {
         }
         if self.input.unwraps(type_name::<V>()) {
             self.input.visit(self.depth, (type_name::<V>(), type_name::<V::Value>()));
-            return visitor.visit_seq(&mut self.items(Some(1)));
+            return visitor.visit_seq(&mut self.items(Some(1), &Expected::default()));
         }
         self.nested(|reader| visitor.visit_newtype_struct(reader))
     }
@@ -484,7 +493,7 @@ impl<'de, I: Input<'de>> de::MapAccess<'de> for Items<'_, 'de, I> {
         }
         self.reader.fields = self.fields;
         let key = self.next(seed);
-        self.reader.fields = Expected::default();
+        (self.reader.fields.names, self.reader.fields.map) = (&[], None);
         key
     }
 

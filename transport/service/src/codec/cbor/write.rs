@@ -6,6 +6,7 @@ use minicbor::Encoder;
 use minicbor::data::Tag;
 use serde::ser::{self, Serialize};
 
+use super::head::{ARRAY, BYTES, MAP, TEXT, UNSIGNED};
 use super::output::{ItemType, Output, Role};
 use super::tags;
 use crate::codec::error::CodecError;
@@ -13,16 +14,23 @@ use crate::codec::trail::is_cow_map;
 
 type Done = Result<(), CodecError>;
 
-#[cfg_attr(not(debug_assertions), inline(always))]
-pub(super) fn write<T: Serialize, W: Output>(value: &T, out: W, max_depth: usize) -> Result<W, CodecError> {
-    let (out, current) = (Encoder::new(out), type_name::<T>());
-    let mut writer = Writer { out, current, depth: 0, max_depth, somes: 0, is_packed: false };
-    value.serialize(&mut writer)?;
-    Ok(writer.out.into_writer())
+pub(super) fn write<T: Serialize, W: Output>(
+    value: &T,
+    mut out: W,
+    max_depth: usize,
+) -> Result<W, CodecError> {
+    write_to(value, &mut out, max_depth)?;
+    Ok(out)
 }
 
-struct Writer<W> {
-    out: Encoder<W>,
+#[cfg_attr(not(debug_assertions), inline(always))]
+pub(super) fn write_to<T: Serialize, W: Output>(value: &T, out: &mut W, max_depth: usize) -> Done {
+    let (out, current) = (Encoder::new(out), type_name::<T>());
+    value.serialize(&mut Writer { out, current, depth: 0, max_depth, somes: 0, is_packed: false })
+}
+
+struct Writer<'o, W> {
+    out: Encoder<&'o mut W>,
     /// The type of the value that was begun last.
     current: &'static str,
     depth: usize,
@@ -33,11 +41,31 @@ struct Writer<W> {
     is_packed: bool,
 }
 
-impl<W: Output> Writer<W> {
+impl<'o, W: Output> Writer<'o, W> {
     /// Begins an item other than null.
-    fn item(&mut self) -> &mut Encoder<W> {
+    fn item(&mut self) -> &mut Encoder<&'o mut W> {
         self.somes = 0;
         &mut self.out
+    }
+
+    /// Begins an item with this major type and argument. `Encoder` does the same, but isn't inlined, and most arguments are constants.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn head(&mut self, major: u8, argument: u64) {
+        let (out, initial, [a, b, c, d, e, f, g, h]) =
+            (&mut **self.item().writer_mut(), major << 5, argument.to_be_bytes());
+        let Ok(()) = match argument {
+            0..24 => out.write_all(&[initial | h]),
+            24..0x100 => out.write_all(&[initial | 24, h]),
+            0x100..0x1_0000 => out.write_all(&[initial | 25, g, h]),
+            0x1_0000..0x1_0000_0000 => out.write_all(&[initial | 26, e, f, g, h]),
+            _ => out.write_all(&[initial | 27, a, b, c, d, e, f, g, h]),
+        };
+    }
+
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn string(&mut self, major: u8, bytes: &[u8]) {
+        self.head(major, bytes.len() as u64);
+        let Ok(()) = self.out.writer_mut().write_all(bytes);
     }
 
     fn nested<T: Serialize + ?Sized>(&mut self, value: &T) -> Done {
@@ -61,10 +89,11 @@ impl<W: Output> Writer<W> {
     }
 
     /// Begins the map from the name of a variant to its data.
-    #[inline]
-    fn variant(&mut self, owner: &'static str, index: u32, name: &str) -> Result<&mut Self, CodecError> {
-        self.mark(Role::Variant { owner, index }).item().map(1)?.str(name)?;
-        Ok(self)
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn variant(&mut self, owner: &'static str, index: u32, name: &str) -> &mut Self {
+        self.mark(Role::Variant { owner, index }).head(MAP, 1);
+        self.string(TEXT, name.as_bytes());
+        self
     }
 
     /// Writes a `CowMap` with the output's observer, and returns whether there is one. `entry` writes the next entry.
@@ -91,20 +120,20 @@ impl<W: Output> Writer<W> {
     }
 
     #[inline]
-    fn array(&mut self, len: Option<usize>) -> Result<Items<'_, W>, CodecError> {
+    fn array(&mut self, len: Option<usize>) -> Result<Items<'_, 'o, W>, CodecError> {
         match len {
-            Some(len) => self.item().array(len as u64)?,
-            None => self.item().begin_array()?,
-        };
+            Some(len) => self.head(ARRAY, len as u64),
+            None => _ = self.item().begin_array()?,
+        }
         Ok(Items { writer: self, announced: len, written: 0 })
     }
 
-    #[inline]
-    fn map(&mut self, len: Option<usize>) -> Result<Items<'_, W>, CodecError> {
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn map(&mut self, len: Option<usize>) -> Result<Items<'_, 'o, W>, CodecError> {
         match len {
-            Some(len) => self.item().map(len as u64)?,
-            None => self.item().begin_map()?,
-        };
+            Some(len) => self.head(MAP, len as u64),
+            None => _ = self.item().begin_map()?,
+        }
         Ok(Items { writer: self, announced: len, written: 0 })
     }
 }
@@ -118,23 +147,37 @@ macro_rules! scalars {
     )*};
 }
 
-impl<'a, W: Output> ser::Serializer for &'a mut Writer<W> {
+impl<'a, 'o, W: Output> ser::Serializer for &'a mut Writer<'o, W> {
     type Ok = ();
     type Error = CodecError;
-    type SerializeSeq = Items<'a, W>;
-    type SerializeTuple = Items<'a, W>;
-    type SerializeTupleStruct = Items<'a, W>;
-    type SerializeTupleVariant = Items<'a, W>;
-    type SerializeMap = Items<'a, W>;
-    type SerializeStruct = Items<'a, W>;
-    type SerializeStructVariant = Items<'a, W>;
+    type SerializeSeq = Items<'a, 'o, W>;
+    type SerializeTuple = Items<'a, 'o, W>;
+    type SerializeTupleStruct = Items<'a, 'o, W>;
+    type SerializeTupleVariant = Items<'a, 'o, W>;
+    type SerializeMap = Items<'a, 'o, W>;
+    type SerializeStruct = Items<'a, 'o, W>;
+    type SerializeStructVariant = Items<'a, 'o, W>;
 
     scalars! {
         serialize_bool(bool) as bool, serialize_f32(f32) as f32, serialize_f64(f64) as f64,
         serialize_i8(i8) as i8, serialize_i16(i16) as i16, serialize_i32(i32) as i32, serialize_i64(i64) as i64,
-        serialize_u16(u16) as u16, serialize_u32(u32) as u32, serialize_u64(u64) as u64,
-        serialize_i128(i128) as i128, serialize_u128(u128) as u128,
-        serialize_str(&str) as str, serialize_bytes(&[u8]) as bytes
+        serialize_u16(u16) as u16, serialize_u32(u32) as u32,
+        serialize_i128(i128) as i128, serialize_u128(u128) as u128
+    }
+
+    fn serialize_u64(self, value: u64) -> Done {
+        self.head(UNSIGNED, value);
+        Ok(())
+    }
+
+    fn serialize_str(self, value: &str) -> Done {
+        self.string(TEXT, value.as_bytes());
+        Ok(())
+    }
+
+    fn serialize_bytes(self, value: &[u8]) -> Done {
+        self.string(BYTES, value);
+        Ok(())
     }
 
     fn serialize_u8(self, value: u8) -> Done {
@@ -177,6 +220,7 @@ impl<'a, W: Output> ser::Serializer for &'a mut Writer<W> {
         self.nested(value)
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
         self,
         owner: &'static str,
@@ -184,10 +228,10 @@ impl<'a, W: Output> ser::Serializer for &'a mut Writer<W> {
         variant: &'static str,
         value: &T,
     ) -> Done {
-        self.variant(owner, index, variant)?.nested(value)
+        self.variant(owner, index, variant).nested(value)
     }
 
-    fn serialize_seq(self, len: Option<usize>) -> Result<Items<'a, W>, CodecError> {
+    fn serialize_seq(self, len: Option<usize>) -> Result<Items<'a, 'o, W>, CodecError> {
         self.mark(Role::Sequence).array(len)
     }
 
@@ -215,11 +259,11 @@ impl<'a, W: Output> ser::Serializer for &'a mut Writer<W> {
         Ok(())
     }
 
-    fn serialize_tuple(self, len: usize) -> Result<Items<'a, W>, CodecError> {
+    fn serialize_tuple(self, len: usize) -> Result<Items<'a, 'o, W>, CodecError> {
         self.array(Some(len))
     }
 
-    fn serialize_tuple_struct(self, _: &'static str, len: usize) -> Result<Items<'a, W>, CodecError> {
+    fn serialize_tuple_struct(self, _: &'static str, len: usize) -> Result<Items<'a, 'o, W>, CodecError> {
         self.array(Some(len))
     }
 
@@ -229,11 +273,11 @@ impl<'a, W: Output> ser::Serializer for &'a mut Writer<W> {
         index: u32,
         variant: &'static str,
         len: usize,
-    ) -> Result<Items<'a, W>, CodecError> {
-        self.variant(owner, index, variant)?.array(Some(len))
+    ) -> Result<Items<'a, 'o, W>, CodecError> {
+        self.variant(owner, index, variant).array(Some(len))
     }
 
-    fn serialize_map(self, len: Option<usize>) -> Result<Items<'a, W>, CodecError> {
+    fn serialize_map(self, len: Option<usize>) -> Result<Items<'a, 'o, W>, CodecError> {
         self.mark(Role::Map).map(len)
     }
 
@@ -241,7 +285,7 @@ impl<'a, W: Output> ser::Serializer for &'a mut Writer<W> {
         let mut entries = entries.into_iter();
         let len = exact_len(&entries);
         if let Some(len) = len.filter(|_| is_cow_map(type_name::<I>())) {
-            let mut entry = |writer: &mut Writer<W>| {
+            let mut entry = |writer: &mut Writer<'o, W>| {
                 let (key, value) = entries.next().ok_or_else(|| CodecError::new("a map has ended early"))?;
                 writer.nested(&key).and_then(|()| writer.nested(&value))
             };
@@ -256,18 +300,20 @@ impl<'a, W: Output> ser::Serializer for &'a mut Writer<W> {
         map.finish()
     }
 
-    fn serialize_struct(self, owner: &'static str, len: usize) -> Result<Items<'a, W>, CodecError> {
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn serialize_struct(self, owner: &'static str, len: usize) -> Result<Items<'a, 'o, W>, CodecError> {
         self.mark(Role::Struct { owner }).map(Some(len))
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn serialize_struct_variant(
         self,
         owner: &'static str,
         index: u32,
         variant: &'static str,
         len: usize,
-    ) -> Result<Items<'a, W>, CodecError> {
-        self.variant(owner, index, variant)?.mark(Role::Struct { owner }).map(Some(len))
+    ) -> Result<Items<'a, 'o, W>, CodecError> {
+        self.variant(owner, index, variant).mark(Role::Struct { owner }).map(Some(len))
     }
 
     /// Serde buffers tagged, untagged and flattened values, and its buffer always claims to be human-readable. If we didn't, an `IpAddr`
@@ -282,21 +328,21 @@ fn exact_len(items: &impl Iterator) -> Option<usize> {
 }
 
 /// An array or a map that is being written.
-struct Items<'a, W> {
-    writer: &'a mut Writer<W>,
+struct Items<'a, 'o, W> {
+    writer: &'a mut Writer<'o, W>,
     announced: Option<usize>,
     written: usize,
 }
 
-impl<W: Output> Items<'_, W> {
+impl<W: Output> Items<'_, '_, W> {
     fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Done {
         self.written += 1;
         self.writer.nested(value)
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn field<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Done {
-        self.writer.out.str(name)?;
+        self.writer.string(TEXT, name.as_bytes());
         self.item(value)
     }
 
@@ -314,10 +360,11 @@ impl<W: Output> Items<'_, W> {
 
 macro_rules! lists {
     ($($trait:ident::$method:ident($($name:ident)?) as $write:ident),*) => {$(
-        impl<W: Output> ser::$trait for Items<'_, W> {
+        impl<W: Output> ser::$trait for Items<'_, '_, W> {
             type Ok = ();
             type Error = CodecError;
 
+            #[cfg_attr(not(debug_assertions), inline(always))]
             fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? value: &T) -> Done {
                 self.$write($($name,)? value)
             }
@@ -344,7 +391,7 @@ lists! {
     SerializeStructVariant::serialize_field(name) as field
 }
 
-impl<W: Output> ser::SerializeMap for Items<'_, W> {
+impl<W: Output> ser::SerializeMap for Items<'_, '_, W> {
     type Ok = ();
     type Error = CodecError;
 
@@ -358,5 +405,20 @@ impl<W: Output> ser::SerializeMap for Items<'_, W> {
 
     fn end(self) -> Done {
         self.finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::output::Encoded;
+    use super::*;
+
+    #[test]
+    fn a_head_is_that_of_the_encoder_at_each_change_of_length() {
+        for number in [1, 24, 1 << 8, 1 << 16, 1 << 32, u64::MAX].into_iter().flat_map(|it| [it - 1, it]) {
+            let mut expected = Encoder::new(Vec::new());
+            expected.u64(number).unwrap();
+            assert_eq!(write(&number, Encoded::plain(Vec::new()), 1).unwrap().bytes, expected.into_writer());
+        }
     }
 }
