@@ -1,9 +1,9 @@
 //! The loop that runs a node.
 //!
 //! ```text
-//!          ┌──────────────────────────────── one round ────────────────────────────────┐
-//!  store ──▶ receipts ─▶ frames ─▶ proposals ─▶ reads ─▶ timer ─▶ events ─▶ frames out ─▶ status ─▶ service
-//!          └──── each a step; as long as the store has room ────┘   answers    network               its next turn
+//!  take_inputs ─────────────────▶ send_outputs ──────────────▶ advance_turns ─────────▶ publish
+//!  receipts, frames, proposals,   events to waiting callers,   end the service's turn,  the status, and
+//!  reads, commands, timeouts      frames to the network        and prepare the next     then the answers
 //! ```
 //!
 //! A round handles everything that is ready and never waits. If there is nothing to do, the task sleeps until a source wakes
@@ -106,6 +106,15 @@ impl<M: Machine, S, N, V> core::fmt::Debug for Driver<M, S, N, V> {
 enum Round {
     Continue,
     Stop,
+}
+
+/// What a round has done with the service's turns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Turns {
+    Unchanged,
+    Ended,
+    /// The next turn has its work, and must be started.
+    Prepared,
 }
 
 impl<M, S, N, V> Driver<M, S, N, V>
@@ -247,8 +256,7 @@ where
             self.stamps.observe(&turn.service, turn.applied.index, &|| timer.now());
         }
         self.host.wake(timer.now())?;
-        self.handle_events();
-        self.send_frames()?;
+        self.send_outputs()?;
         self.publish_status(None);
         loop {
             match poll_fn(|cx| self.poll_round(cx, &mut timer)).await? {
@@ -282,46 +290,54 @@ where
             return Poll::Ready(Ok(Round::Stop));
         }
         let now = timer.now();
-        let mut busy = self.take_receipts(now, cx)?;
-        busy |= self.take_frames(timer, cx)?;
-        busy |= self.take_peer_down(now, cx)?;
-        busy |= self.take_proposals(now, timer, cx)?;
-        busy |= self.take_reads(timer, cx)?;
-        busy |= self.take_commands(now, timer, cx)?;
-        busy |= self.act_for_service(now, timer)?;
-        busy |= self.check_timer(now, cx, timer)?;
-        busy |= self.pass_snapshots(now, cx)?;
-        self.handle_events();
-        self.send_frames()?;
+        let has_input = self.take_inputs(now, timer, cx)?;
+        self.send_outputs()?;
         // Poll the store again. A fast one has already finished this round's writes, so the frames that wait for them can leave at once.
-        if busy && self.host.is_syncing() && self.take_receipts(now, cx)? {
-            self.handle_events();
-            self.send_frames()?;
+        if has_input && self.host.is_syncing() && self.take_receipts(now, cx)? {
+            self.send_outputs()?;
         }
-        busy |= self.end_turn(now, timer, cx)?;
-        let next_turn = self.prepare_turn(now)?;
-        if !busy && !next_turn {
-            return if self.intake.must_gather() { Poll::Ready(Ok(Round::Continue)) } else { Poll::Pending };
+        let turns = self.advance_turns(now, timer, cx)?;
+        if has_input || turns != Turns::Unchanged {
+            self.publish(now);
+        } else if !self.intake.must_gather() {
+            return Poll::Pending;
         }
-        // A turn with reads answers them itself, so it must start after `publish_status`: a caller with an answer must find the status up to date.
-        let has_reads = self.service.here().is_some_and(|turn| !turn.reads.is_empty());
-        let ends_now = next_turn && !has_reads && self.service.runs_inline();
-        if ends_now {
-            self.service.start();
-            self.end_turn(now, timer, cx)?;
+        if turns == Turns::Prepared {
+            self.start_turn(now);
         }
+        Poll::Ready(Ok(Round::Continue))
+    }
+
+    /// Steps the machine with each input that is ready, as long as the store has room. Returns whether there was any.
+    fn take_inputs(
+        &mut self,
+        now: Instant,
+        timer: &mut Timer,
+        cx: &mut Context<'_>,
+    ) -> Result<bool, NodeError> {
+        Ok(self.take_receipts(now, cx)?
+            | self.take_frames(timer, cx)?
+            | self.take_peer_down(now, cx)?
+            | self.take_proposals(now, timer, cx)?
+            | self.take_reads(timer, cx)?
+            | self.take_commands(now, timer, cx)?
+            | self.act_for_service(now, timer)?
+            | self.check_timer(now, cx, timer)?
+            | self.pass_snapshots(now, cx)?)
+    }
+
+    fn send_outputs(&mut self) -> Result<(), NodeError> {
+        self.handle_events();
+        self.send_frames()
+    }
+
+    /// Publishes the status before the answers, because a caller with an answer must find the status up to date.
+    fn publish(&mut self, now: Instant) {
         self.counters.rounds += 1;
         self.shrink_at = now.plus(SHRINK_AFTER);
         self.publish_status(None);
         self.intake.answered(self.proposals.answers.len());
         self.requests.proposals.answer(&mut self.proposals.answers);
-        if next_turn && !ends_now {
-            if self.service.here().is_some_and(|turn| turn.restore_from.is_none()) {
-                self.watchdog.begin_turn(now);
-            }
-            self.service.start();
-        }
-        Poll::Ready(Ok(Round::Continue))
     }
 
     fn take_receipts(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<bool, HostError> {

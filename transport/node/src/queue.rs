@@ -283,6 +283,7 @@ impl Calls {
         self.open.retain(|&(number, at)| {
             if let Some(Slot::Queued(caller, _) | Slot::Taken(caller)) = table.slots.get_mut(at) {
                 if !caller.will_wake(cx.waker()) {
+                    earlier.reserve(count - earlier.len());
                     earlier.push(replace(caller, cx.waker().clone()));
                 }
                 return true;
@@ -311,6 +312,7 @@ impl Drop for Calls {
 
 impl Table {
     /// Returns the proposal's slot.
+    #[inline]
     fn enqueue(&mut self, caller: Waker, command: Bytes) -> usize {
         let (slot, at) = (Slot::Queued(caller, command), self.free.pop().unwrap_or(self.slots.len()));
         match self.slots.get_mut(at) {
@@ -321,6 +323,7 @@ impl Table {
         at
     }
 
+    #[inline]
     fn take_outcome(&mut self, at: usize) -> Outcome {
         match self.release(at) {
             Slot::Answered(outcome) => outcome,
@@ -341,6 +344,7 @@ impl Table {
     }
 
     /// Frees a slot, and returns what it held.
+    #[inline]
     fn release(&mut self, at: usize) -> Slot {
         let held = self.slots.get_mut(at).map(take).unwrap_or_default();
         self.free.push(at);

@@ -86,6 +86,7 @@ impl Proposals {
     }
 
     /// An entry was applied. If it was a command, `reply` comes from the service.
+    #[inline]
     pub(crate) fn applied(&mut self, position: Position, mut reply: Option<Bytes>) {
         while self.accepted.front().is_some_and(|oldest| oldest.position.index <= position.index) {
             let Some(oldest) = self.accepted.pop_front() else { return };
@@ -116,6 +117,7 @@ impl Proposals {
     }
 
     /// Answers a proposal that was accepted.
+    #[inline]
     fn answer(&mut self, ticket: Ticket, outcome: Outcome) {
         self.bytes -= ticket.cost;
         self.answers.push((ticket, outcome));

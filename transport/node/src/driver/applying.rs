@@ -9,7 +9,7 @@ use synod_transport::service::Service;
 use synod_transport::store::{LogStore, SnapshotMeta, StoreError};
 use synod_transport::time::Instant;
 
-use super::Driver;
+use super::{Driver, Turns};
 use crate::error::{NodeError, ReadError};
 use crate::stall::{Stall, Unapplied};
 use crate::timer::Timer;
@@ -23,13 +23,34 @@ where
     N: Transport + Inbound,
     V: Service + Send + 'static,
 {
-    /// Once the service has finished its turn, takes it back and handles the results. Returns whether a turn has ended.
-    pub(super) fn end_turn(
+    /// Ends the service's turn if it is done, and prepares the next. A fast service takes that turn at once, unless it has reads: a turn answers
+    /// those itself, so the status must be published first.
+    pub(super) fn advance_turns(
         &mut self,
         now: Instant,
         timer: &Timer,
         cx: &mut Context<'_>,
-    ) -> Result<bool, NodeError> {
+    ) -> Result<Turns, NodeError> {
+        let has_ended = self.end_turn(now, timer, cx)?;
+        if !self.prepare_turn(now)? {
+            return Ok(if has_ended { Turns::Ended } else { Turns::Unchanged });
+        }
+        if !self.service.runs_inline() || self.service.here().is_some_and(|turn| !turn.reads.is_empty()) {
+            return Ok(Turns::Prepared);
+        }
+        self.service.start();
+        self.end_turn(now, timer, cx).map(|_| Turns::Ended)
+    }
+
+    pub(super) fn start_turn(&mut self, now: Instant) {
+        if self.service.here().is_some_and(|turn| turn.restore_from.is_none()) {
+            self.watchdog.begin_turn(now);
+        }
+        self.service.start();
+    }
+
+    /// Once the service has finished its turn, takes it back and handles the results. Returns whether a turn has ended.
+    fn end_turn(&mut self, now: Instant, timer: &Timer, cx: &mut Context<'_>) -> Result<bool, NodeError> {
         let Poll::Ready(ended) = self.service.poll(cx) else { return Ok(false) };
         ended?;
         if self.watchdog.end_turn() {
@@ -53,9 +74,13 @@ where
         let (commands, bytes) =
             (turn.commands.len(), turn.commands.iter().map(|it| it.payload.len()).sum::<usize>());
         self.applied = turn.applied;
-        for (command, reply) in turn.commands.drain(..).zip(turn.replies.drain(..)) {
-            self.proposals.applied(command.position, Some(reply));
+        if self.proposals.in_flight() > 0 {
+            for (command, reply) in turn.commands.iter().zip(turn.replies.drain(..)) {
+                self.proposals.applied(command.position, Some(reply));
+            }
         }
+        turn.commands.clear();
+        turn.replies.clear();
         self.proposals.applied(turn.applied, None);
         self.reads.answered();
         self.snapshots.freeze |= core::mem::take(&mut turn.freeze);
@@ -73,7 +98,7 @@ where
     }
 
     /// Gives the service its next work, unless it is still busy. Returns whether there is any.
-    pub(super) fn prepare_turn(&mut self, now: Instant) -> Result<bool, HostError> {
+    fn prepare_turn(&mut self, now: Instant) -> Result<bool, HostError> {
         if let Some(stall) = self.stall.as_deref().filter(|_| self.reads.in_flight() > 0) {
             // Reads wait for a verdict only while one can be expected.
             let is_overdue =
