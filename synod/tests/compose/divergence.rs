@@ -104,6 +104,13 @@ impl Sums {
         Wait::DEFAULT.until_async(async || client.query_stale(&0).await == Ok(sum)).await;
     }
 
+    /// Each comparison is an entry of the default group, which is otherwise idle. The other group has a round for every second one.
+    async fn await_comparisons(&self, at: usize, count: u64) {
+        let applied = async || self.nodes[at].admin().status().await.unwrap().applied;
+        let before = applied().await;
+        Wait::DEFAULT.until_async(async || applied().await >= before + count).await;
+    }
+
     /// Lets the host take snapshots, and purge its logs.
     async fn purge(&self, at: usize) -> bool {
         self.nodes[at].admin().snapshot(self.nodes[at].identity().id.get()).await.is_ok()
@@ -114,7 +121,7 @@ impl Sums {
         self.nodes[follower].stop().await;
         self.client(leader).await.call(&0).await.unwrap();
         assert!(self.purge(leader).await);
-        tokio::time::sleep(OFTEN * 3).await;
+        self.await_comparisons(leader, 3).await;
     }
 
     fn incidents(&self) -> usize {
@@ -185,7 +192,7 @@ async fn a_leader_and_a_copy_of_its_state_outvote_nobody() {
             sums.restart(copy).await;
             sums.await_sum(copy, 1001).await;
             sums.client(wrong).await.call(&0).await.unwrap();
-            tokio::time::sleep(OFTEN * 6).await;
+            sums.await_comparisons(right, 6).await;
             assert_eq!((sums.incidents(), sums.client(right).await.query_stale(&0).await), (0, Ok(1)));
         }
         assert!(sums.group.is_some() || sums.nodes[right].diverged().await.unwrap().is_some());
@@ -203,10 +210,10 @@ async fn a_copy_counts_once_a_comparison_has_confirmed_it() {
     assert!(sums.purge(leader).await);
     sums.restart(copy).await;
     sums.await_sum(copy, 1).await;
-    tokio::time::sleep(OFTEN * 6).await;
+    sums.await_comparisons(copy, 6).await;
     sums.miscount(wrong).await;
-    sums.await_sum(wrong, 2).await;
     Wait::DEFAULT.until_async(async || incidents(&sums.hosts, wrong) == 1).await;
+    sums.await_sum(wrong, 2).await;
     sums.stop().await;
 }
 
@@ -220,7 +227,7 @@ async fn an_idle_group_that_differs_during_an_upgrade_is_rebuilt_after_it() {
     sums.miscount(wrong).await;
     sums.await_sum(wrong, 1001).await;
     // Meanwhile, the group has had its last comparison.
-    tokio::time::sleep(OFTEN * 12).await;
+    sums.await_comparisons(wrong, 12).await;
     assert_eq!(sums.incidents(), 0);
 
     sums.nodes[0].admin().remove(other.identity().id.get()).await.unwrap();
