@@ -11,7 +11,7 @@ use tonic::Status;
 
 use crate::error::STOPPED;
 use crate::options::Retention;
-use crate::replica::Replica;
+use crate::replica::Backend;
 use crate::store::Store;
 use crate::wire::kv::{CompactionRequest, Empty};
 use crate::wire::log::{Caller, Reservation, Sweep};
@@ -23,7 +23,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The node drops these loops when it is deposed.
-pub(crate) async fn lead(replica: Arc<Replica>) -> Infallible {
+pub(crate) async fn lead(replica: Arc<Backend>) -> Infallible {
     tokio::select! {
         never = expire_leases(&replica) => never,
         never = sweep_behind(&replica) => never,
@@ -32,14 +32,14 @@ pub(crate) async fn lead(replica: Arc<Replica>) -> Infallible {
 }
 
 /// Returns once everything that a compaction at this revision has discarded is freed.
-pub(crate) async fn sweep(replica: &Replica, through: i64) -> Result<(), Status> {
+pub(crate) async fn sweep(replica: &Backend, through: i64) -> Result<(), Status> {
     while replica.read(replica.local().await, move |it| it.state.keys.needs_sweep(through)).await? {
         replica.call(Sweep { through }).await?;
     }
     Ok(())
 }
 
-async fn expire_leases(replica: &Replica) -> Infallible {
+async fn expire_leases(replica: &Backend) -> Infallible {
     // Always begin a new epoch. Deadlines from an earlier term would be too early, because clients couldn't renew without a leader.
     let mut has_epoch = false;
     loop {
@@ -61,7 +61,7 @@ async fn expire_leases(replica: &Replica) -> Infallible {
     }
 }
 
-async fn sweep_behind(replica: &Replica) -> Infallible {
+async fn sweep_behind(replica: &Backend) -> Infallible {
     loop {
         let compacted = replica.read(Consistency::Stale, |it| it.state.keys.history.compacted).await;
         sleep(SWEEP_INTERVAL).await;
@@ -70,7 +70,7 @@ async fn sweep_behind(replica: &Replica) -> Infallible {
 }
 
 /// Follows promotions and removals, which `synodctl` and the nodes themselves make too.
-async fn tidy_reservations(replica: &Replica) -> Infallible {
+async fn tidy_reservations(replica: &Backend) -> Infallible {
     loop {
         sleep(SWEEP_INTERVAL).await;
         let step = async {
@@ -90,7 +90,7 @@ async fn tidy_reservations(replica: &Replica) -> Infallible {
 }
 
 /// Runs on every member, so that a new leader already knows how old the revisions are.
-pub(crate) async fn compact(replica: Arc<Replica>) {
+pub(crate) async fn compact(replica: Arc<Backend>) {
     let Some(retention) = replica.options.retention else { return };
     let server = Caller { is_server: true, ..Caller::default() };
     let interval = match retention {

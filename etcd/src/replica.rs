@@ -51,7 +51,7 @@ trait AnyNode: Send + Sync {
     fn stopped(&self) -> BoxFuture<'_, Option<String>>;
 }
 
-pub(crate) struct Replica {
+pub(crate) struct Backend {
     node: Box<dyn AnyNode>,
     pub(crate) options: Options,
     pub(crate) admin: Admin,
@@ -100,7 +100,7 @@ impl<A: Embed> AnyNode for (Node<synod::Replica<A>>, Client<A>) {
     }
 }
 
-impl Replica {
+impl Backend {
     pub(crate) fn new<A: Embed>(node: &Node<synod::Replica<A>>, options: Options) -> Self {
         Self {
             node: Box::new((node.clone(), node.client().with_timeout(options.request_timeout))),

@@ -21,7 +21,7 @@ use crate::http::probes::Probes;
 use crate::http::routes::Routes;
 use crate::leader;
 use crate::options::Options;
-use crate::replica::Replica;
+use crate::replica::Backend;
 use crate::wire::cluster::Member;
 use crate::wire::log::Announce;
 
@@ -58,7 +58,7 @@ impl Server {
         options: Options,
     ) -> Result<Self, StartError> {
         options.check().map_err(StartError::Options)?;
-        let mut replica = Replica::new(node, options);
+        let mut replica = Backend::new(node, options);
         replica.member_id = announce(&replica).await?;
         let (api, mut tasks) = (Arc::new(Api::new(replica)), JoinSet::new());
         let (leading, replica) = (node.clone(), Arc::clone(&api.replica));
@@ -122,7 +122,7 @@ impl Monitoring {
 }
 
 /// Returns this member's id.
-async fn announce(replica: &Replica) -> Result<u64, StartError> {
+async fn announce(replica: &Backend) -> Result<u64, StartError> {
     loop {
         let error = match try_to_announce(replica).await {
             Ok(id) => return Ok(id),
@@ -139,7 +139,7 @@ async fn announce(replica: &Replica) -> Result<u64, StartError> {
     }
 }
 
-async fn try_to_announce(replica: &Replica) -> Result<u64, Status> {
+async fn try_to_announce(replica: &Backend) -> Result<u64, Status> {
     let Options { name, client_urls, peer_urls, .. } = replica.options.clone();
     let (cluster, id) = (replica.cluster_id, replica.node_id);
     let is_restored =

@@ -20,7 +20,7 @@ use tonic::Status;
 use self::hub::Hub;
 use self::watcher::{BATCH_BYTES, Watcher};
 use crate::error::{NEEDS_USER, Refusal, USER_EMPTY};
-use crate::replica::Replica;
+use crate::replica::Backend;
 use crate::store::Store;
 use crate::store::view::View;
 use crate::wire::log::Caller;
@@ -36,7 +36,7 @@ const MAX_COMPACTED_IDS: usize = 1024;
 const WATCHERS_PER_TURN: usize = 32;
 
 struct WatchStream {
-    replica: Arc<Replica>,
+    replica: Arc<Backend>,
     hub: Arc<Hub>,
     caller: Arc<Caller>,
     number: u64,
@@ -57,7 +57,7 @@ struct WatchStream {
 
 /// The responses continue after the last request, until the client goes away.
 pub(crate) fn serve(
-    replica: Arc<Replica>,
+    replica: Arc<Backend>,
     hub: Arc<Hub>,
     caller: Arc<Caller>,
     requests: BoxStream<'static, Result<WatchRequest, Status>>,
@@ -92,7 +92,7 @@ pub(crate) fn serve(
 }
 
 impl WatchStream {
-    fn new(replica: Arc<Replica>, hub: Arc<Hub>, caller: Arc<Caller>) -> Self {
+    fn new(replica: Arc<Backend>, hub: Arc<Hub>, caller: Arc<Caller>) -> Self {
         let wake = Arc::default();
         let number = hub.lock().open(Arc::clone(&wake));
         let (watchers, ready) = (BTreeMap::new(), VecDeque::new());

@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tonic::Status;
 
 use crate::error::{Refusal, STOPPED, TOO_MANY_REQUESTS};
-use crate::replica::Replica;
+use crate::replica::Backend;
 use crate::store::state::State;
 use crate::wire::kv::{Request, Response};
 use crate::wire::log::Caller;
@@ -43,7 +43,7 @@ impl Lookups {
     /// Adds a request to the next batch.
     pub(super) fn read(
         self: &Arc<Self>,
-        replica: &Arc<Replica>,
+        replica: &Arc<Backend>,
         request: Lookup,
     ) -> Result<impl Future<Output = Result<Answer, Status>> + use<>, Refusal> {
         let room = Arc::clone(&self.pending).try_acquire_owned().map_err(|_| TOO_MANY_REQUESTS)?;
@@ -57,7 +57,7 @@ impl Lookups {
         Ok(answer.unwrap_or_else(|_| Err(STOPPED.into())))
     }
 
-    async fn answer_batch(self: Arc<Self>, replica: Arc<Replica>) {
+    async fn answer_batch(self: Arc<Self>, replica: Arc<Backend>) {
         tokio::task::yield_now().await;
         let (requests, callers): (Vec<_>, Vec<_>) = std::mem::take(&mut *self.batch()).into_iter().unzip();
         let read = replica.read(Consistency::Linearizable, move |store| {

@@ -14,7 +14,7 @@ use super::lookups::Lookups;
 use super::outbox::Outbox;
 use super::tokens::Tokens;
 use crate::error::{Refusal, STOPPED};
-use crate::replica::Replica;
+use crate::replica::Backend;
 use crate::store::Store;
 use crate::store::state::State;
 use crate::watch::hub::Hub;
@@ -40,7 +40,7 @@ pub(crate) struct Api {
 pub(crate) struct Shared {
     pub(crate) outbox: Outbox,
     pub(super) tokens: Tokens,
-    pub(crate) replica: Arc<Replica>,
+    pub(crate) replica: Arc<Backend>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) health: watch::Sender<Health>,
     pub(super) lookups: Arc<Lookups>,
@@ -68,7 +68,7 @@ pub(crate) enum Health {
 }
 
 impl Api {
-    pub(crate) fn new(replica: Replica) -> Self {
+    pub(crate) fn new(replica: Backend) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let shared = Shared {
             outbox: Outbox::default(),

@@ -15,7 +15,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
 use super::index::Index;
-use crate::replica::Replica;
+use crate::replica::Backend;
 use crate::store::Store;
 use crate::store::history::History;
 use crate::store::range::KeyRange;
@@ -63,7 +63,7 @@ struct Inbox {
 
 impl Hub {
     /// Follows the replica, as long as it runs.
-    pub(crate) async fn run(&self, replica: &Replica) {
+    pub(crate) async fn run(&self, replica: &Backend) {
         let mut status = replica.status.clone();
         loop {
             let applied = status.borrow_and_update().applied_index.get();

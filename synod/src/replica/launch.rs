@@ -33,7 +33,7 @@ use super::queries::QueryPlaces;
 use super::reports::Poller;
 use super::space::Space;
 use super::trace_file::ToFile;
-use super::upkeep::Upkeep;
+use super::upkeep::DiskUpkeep;
 use super::upkeep::compaction::LocalReplica;
 use super::upkeep::shrinking::{LogFiles, Shrinker};
 use super::versions::Versions;
@@ -85,7 +85,7 @@ pub(crate) struct StartedReplica {
     pub(crate) is_unused: bool,
     pub(crate) ports: Ports,
     pub(crate) tcp: TcpOptions,
-    pub(crate) upkeep: Arc<Upkeep>,
+    pub(crate) upkeep: Arc<DiskUpkeep>,
     pub(crate) engine: Engine,
     pub(crate) options: NodeOptions,
     pub(crate) environment: Environment,
@@ -382,7 +382,7 @@ impl BoundNode {
             Arc::clone(&endpoint.ports().network),
             options.join_only,
         ));
-        let upkeep = Upkeep::new(Arc::clone(&group), monitor, options.disk, environment.clone());
+        let upkeep = DiskUpkeep::new(Arc::clone(&group), monitor, options.disk, environment.clone());
         let started = StartedReplica {
             group,
             lifecycle,

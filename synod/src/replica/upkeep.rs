@@ -32,7 +32,7 @@ const TICK: Duration = Duration::from_millis(250);
 const TLS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the tasks that maintain the disk share.
-pub(crate) struct Upkeep {
+pub(crate) struct DiskUpkeep {
     group: Arc<DefaultReplica>,
     pub(crate) monitor: Monitor,
     options: DiskOptions,
@@ -53,7 +53,7 @@ pub(crate) struct ReplicaSet {
     pub(crate) alarm: Arc<Notify>,
 }
 
-impl Upkeep {
+impl DiskUpkeep {
     pub(super) fn new(
         group: Arc<DefaultReplica>,
         monitor: Monitor,

@@ -19,11 +19,11 @@ use crate::storage::MemoryStorage;
 /// Nodes with a [`MemoryStorage`] on a [seeded](MemoryNetwork::seeded) network. They are numbered from 0, and a wrong number is a panic.
 pub struct Cluster<A> {
     network: MemoryNetwork,
-    hosts: Vec<Host<A>>,
+    hosts: Vec<SimulatedHost<A>>,
     build: Box<dyn Fn(MemoryStorage) -> NodeBuilder<A> + Send + Sync>,
 }
 
-struct Host<A> {
+struct SimulatedHost<A> {
     network: MemoryNetwork,
     storage: MemoryStorage,
     node: Option<Node<Replica<A>>>,
@@ -51,7 +51,7 @@ impl<A: App> Cluster<A> {
     ) -> Result<Self, StartError> {
         let network = MemoryNetwork::seeded(0);
         let hosts = (0..nodes)
-            .map(|_| Host { network: network.host(), storage: MemoryStorage::new(), node: None })
+            .map(|_| SimulatedHost { network: network.host(), storage: MemoryStorage::new(), node: None })
             .collect();
         let mut cluster = Self { network, hosts, build: Box::new(build) };
         for at in 0..nodes {

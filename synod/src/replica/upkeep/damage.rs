@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::compaction::{LocalReplica, compact_all};
-use super::{ReplicaSet, Upkeep};
+use super::{DiskUpkeep, ReplicaSet};
 use crate::base::metrics::{SCRUB_BYTES, SCRUB_PASSES};
 use crate::replica::group::DefaultReplica;
 use crate::storage::scrub::Scrub;
@@ -33,7 +33,7 @@ const LONGEST_REPAIR_PAUSE: Duration = Duration::from_secs(8);
 const STUCK_TIMEOUTS: u32 = 30;
 
 /// Verifies all files periodically, until the shutdown. It begins with a pause, because the node has just verified them at its start.
-pub(super) async fn scrub(upkeep: Arc<Upkeep>, set: Arc<ReplicaSet>, shutdown: CancellationToken) {
+pub(super) async fn scrub(upkeep: Arc<DiskUpkeep>, set: Arc<ReplicaSet>, shutdown: CancellationToken) {
     let (rate, interval) = (upkeep.options.scrub_bytes_per_second, upkeep.options.scrub_interval);
     let reads = (rate / READ_BYTES as u64).clamp(1, MAX_READS);
     let rest = async |time| shutdown.run_until_cancelled(sleep(time)).await.is_some();
@@ -73,7 +73,7 @@ fn read(stores: &mut Vec<Arc<dyn Scrub>>, max_reads: u64, alarm: &Notify) -> (u6
 }
 
 /// Takes snapshots while a file is damaged.
-pub(super) async fn repair(upkeep: Arc<Upkeep>, set: Arc<ReplicaSet>) {
+pub(super) async fn repair(upkeep: Arc<DiskUpkeep>, set: Arc<ReplicaSet>) {
     let (node, timeout) = (upkeep.group.identity.id, upkeep.group.election_timeout);
     let (mut known, mut stuck, mut pause) = (BTreeSet::new(), BTreeMap::new(), REPAIR_PAUSE);
     loop {

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::compaction::{LocalReplica, compact_all};
-use super::{ReplicaSet, TICK, Upkeep};
+use super::{DiskUpkeep, ReplicaSet, TICK};
 use crate::base::message::health::{Cause, DEFAULT_GROUP};
 use crate::base::metrics::{DISK_AVAILABLE, DISK_FULL, DISK_SIZE, QUARANTINED, SCRUB_BYTES, SCRUB_PASSES};
 use crate::replica::group::DefaultReplica;
@@ -25,7 +25,7 @@ const RECLAIM_PAUSE: Duration = Duration::from_secs(5);
 const AMPLE: (u128, Duration) = (8 << 30, Duration::from_secs(1));
 
 /// Measures the free space, and decides which writes this node refuses. A checkup begins with that too.
-pub(super) async fn measure(upkeep: &Upkeep, record: &SharedRecord) {
+pub(super) async fn measure(upkeep: &DiskUpkeep, record: &SharedRecord) {
     let (group, gauges) = (&upkeep.group, Gauges(upkeep.labels()));
     let (node, mut has_failed) = (group.identity.id, false);
     let (health, mut asked) = (&group.changes.health, group.changes.health.asked.subscribe());
@@ -78,7 +78,7 @@ pub(super) async fn measure(upkeep: &Upkeep, record: &SharedRecord) {
 }
 
 /// While any disk is full, asks the peers about theirs.
-pub(super) async fn ask_peers(upkeep: &Upkeep) {
+pub(super) async fn ask_peers(upkeep: &DiskUpkeep) {
     let group = &upkeep.group;
     loop {
         upkeep.tick().await;
@@ -97,7 +97,7 @@ pub(super) async fn ask_peers(upkeep: &Upkeep) {
 }
 
 /// While the disk is full, purges the log. The snapshot for that also shrinks with what commands have deleted.
-pub(super) async fn reclaim(upkeep: &Upkeep, replica: &LocalReplica) {
+pub(super) async fn reclaim(upkeep: &DiskUpkeep, replica: &LocalReplica) {
     loop {
         upkeep.tick().await;
         if !upkeep.group.space.is_full(upkeep.group.store.0) || !replica.can_purge() {
@@ -114,7 +114,7 @@ pub(super) async fn reclaim(upkeep: &Upkeep, replica: &LocalReplica) {
 }
 
 /// Once the disk has room again, repeats the snapshots that have failed. A quiet replica would otherwise report its failure for ever.
-pub(super) async fn repeat_snapshots(upkeep: &Upkeep, set: &ReplicaSet, mut freed: watch::Receiver<()>) {
+pub(super) async fn repeat_snapshots(upkeep: &DiskUpkeep, set: &ReplicaSet, mut freed: watch::Receiver<()>) {
     let mut pause = RECLAIM_PAUSE;
     while freed.changed().await.is_ok() {
         // Pause to avoid a tight loop: a snapshot that doesn't fit fills the disk itself, and frees it again when it fails.

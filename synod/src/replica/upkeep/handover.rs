@@ -10,12 +10,12 @@ use synod_transport::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
 use super::compaction::LocalReplica;
-use super::{ReplicaSet, TICK, Upkeep};
+use super::{DiskUpkeep, ReplicaSet, TICK};
 use crate::base::message::health::{Cause, DEFAULT_GROUP, Health};
 use crate::replica::reports::Depth;
 use crate::replica::steering::Steering;
 
-pub(super) async fn while_unable(upkeep: &Upkeep, set: &ReplicaSet) {
+pub(super) async fn while_unable(upkeep: &DiskUpkeep, set: &ReplicaSet) {
     let mut was_unable = false;
     loop {
         upkeep.tick().await;
@@ -35,7 +35,7 @@ pub(super) async fn while_unable(upkeep: &Upkeep, set: &ReplicaSet) {
 ///
 /// All transfers begin at once, because this node refuses the writes of a group until its transfer is done. The failure of a node causes as many
 /// elections at once.
-pub(super) async fn hand_over(upkeep: &Upkeep, set: &ReplicaSet, cause: Option<Cause>) {
+pub(super) async fn hand_over(upkeep: &DiskUpkeep, set: &ReplicaSet, cause: Option<Cause>) {
     let (changes, node) = (&upkeep.group.changes, upkeep.group.identity.id);
     let mut led = (set.replicas)();
     led.retain(LocalReplica::leads);

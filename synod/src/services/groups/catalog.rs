@@ -22,12 +22,12 @@ pub(crate) struct Catalog {
     pub(crate) groups: CowMap<u64, CatalogEntry>,
     pub(crate) names: CowMap<String, u64>,
     /// The nodes that take replicas, by the id of their shared log. A node that loses its disk also loses that id.
-    pub(crate) hosts: BTreeMap<u64, Host>,
+    pub(crate) hosts: BTreeMap<u64, HostRecord>,
 }
 
 /// A node that takes replicas.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Host {
+pub(crate) struct HostRecord {
     pub(crate) offer: Offer,
     pub(crate) is_draining: bool,
     /// The latest generation that the node has reported. A shared log with a lower generation is an old copy.
@@ -113,7 +113,7 @@ impl Catalog {
         self.hosts.get(&replica.host).map(|host| host.offer.node)
     }
 
-    pub(crate) fn host_of(&self, node: u64) -> Option<(u64, &Host)> {
+    pub(crate) fn host_of(&self, node: u64) -> Option<(u64, &HostRecord)> {
         self.hosts.iter().find(|(_, host)| host.offer.node == node).map(|(id, host)| (*id, host))
     }
 
@@ -167,7 +167,8 @@ impl Catalog {
         let is_draining = self.host_of(offer.node).is_some_and(|(_, it)| it.is_draining);
         let generation = self.hosts.get(&host).map_or(0, |it| it.generation);
         self.hosts.retain(|_, it| it.offer.node != offer.node);
-        self.hosts.insert(host, Host { offer, is_draining, generation, all: 0, staying: 0, leaders: 0 });
+        self.hosts
+            .insert(host, HostRecord { offer, is_draining, generation, all: 0, staying: 0, leaders: 0 });
         if self.groups.is_empty() {
             self.cluster = cluster;
         }
@@ -213,7 +214,7 @@ impl Catalog {
 }
 
 /// Adds a group to the loads of its hosts, or subtracts it.
-fn count(hosts: &mut BTreeMap<u64, Host>, record: &CatalogEntry, sign: i64) {
+fn count(hosts: &mut BTreeMap<u64, HostRecord>, record: &CatalogEntry, sign: i64) {
     for replica in &record.replicas {
         let Some(host) = hosts.get_mut(&replica.host) else { continue };
         let add = |sum: &mut u64, applies: bool| *sum = sum.saturating_add_signed(sign * i64::from(applies));

@@ -61,7 +61,7 @@ use crate::storage::record::SharedRecord;
 use crate::storage::{GroupStores, Threads};
 use default::DefaultGroup;
 use disk::{Opened, Opener};
-use host::Host;
+use host::GroupHost;
 use kind::Kinds;
 use label::StoredLabel;
 use manager::{Examination, ReplicaManager};
@@ -113,7 +113,7 @@ impl Hosting {
         let Opened { label, stores, threads } = self.open(&default, &opener).await?;
         self.surveyor.local.set_host(label.label.id);
         default.unready.send_replace(Some(readiness::STARTING.to_owned()));
-        let host = Arc::new(Host {
+        let host = Arc::new(GroupHost {
             id: label.label.id,
             identity: opener.identity,
             default,
@@ -184,7 +184,7 @@ impl Hosting {
 
 async fn factory(
     node: &StartedReplica,
-    host: &Host,
+    host: &GroupHost,
     kinds: Kinds,
     stores: GroupStores,
 ) -> Result<Factory, StartError> {
@@ -250,7 +250,7 @@ async fn connect(
 
 /// Runs the replicas until the node stops. If the shared log fails or one of the tasks panics, this stops the node.
 async fn keep(
-    host: &Host,
+    host: &GroupHost,
     (mut manager, mut examinations): (ReplicaManager, mpsc::Receiver<Examination>),
     mut label: StoredLabel,
     record: &SharedRecord,

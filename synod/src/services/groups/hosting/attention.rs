@@ -7,8 +7,8 @@ use futures_util::FutureExt as _;
 use synod_transport::ids::NodeId;
 use tokio::task::JoinSet;
 
-use super::host::Host;
-use super::replica::{Factory, Replica};
+use super::host::GroupHost;
+use super::replica::{Factory, GroupReplica};
 use super::serve::Hosted;
 use crate::services::groups::catalog::{Assignment, Key};
 use crate::services::groups::info::ReplicaState;
@@ -26,7 +26,7 @@ pub(super) struct Attention {
 
 impl Attention {
     /// Returns whether any replica is being supervised.
-    pub(super) fn look(&mut self, host: &Arc<Host>, factory: &Factory) -> bool {
+    pub(super) fn look(&mut self, host: &Arc<GroupHost>, factory: &Factory) -> bool {
         while let Some(ended) = self.supervising.try_join_next() {
             match ended {
                 Ok(key) => self.supervised.retain(|it| *it != key),
@@ -61,7 +61,7 @@ impl Attention {
 }
 
 /// The members that vote, or may still do so, according to the catalog.
-fn voters(host: &Host, group: u64) -> Vec<(NodeId, Option<NodeId>)> {
+fn voters(host: &GroupHost, group: u64) -> Vec<(NodeId, Option<NodeId>)> {
     host.catalog.read(|catalog| {
         let replicas = catalog.groups.get(&group).into_iter().flat_map(|it| &it.replicas);
         let with_node = |it: &Assignment| (members::id(it.member), catalog.node_of(it).map(NodeId::new));
@@ -69,12 +69,12 @@ fn voters(host: &Host, group: u64) -> Vec<(NodeId, Option<NodeId>)> {
     })
 }
 
-fn are_settings_due(host: &Host, replica: &Replica) -> bool {
+fn are_settings_due(host: &GroupHost, replica: &GroupReplica) -> bool {
     replica.local.leads() && host.configured(replica).are_due_for_timers()
 }
 
 /// Keeps the [settings](crate::replica::settings) of these replicas current for their timers, and purges the entries from before the first ones.
-async fn keep_settings(host: Arc<Host>, replicas: Vec<Arc<Replica>>) {
+async fn keep_settings(host: Arc<GroupHost>, replicas: Vec<Arc<GroupReplica>>) {
     for replica in replicas {
         if are_settings_due(&host, &replica) {
             let (settings, hosted) = (host.configured(&replica), Hosted(&host, &replica));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::replica::Replica;
+use super::replica::GroupReplica;
 use super::requests::GroupServer;
 use super::serve::Hosted;
 use crate::base::message::backup::BackupRequest;
@@ -23,7 +23,7 @@ impl GroupServer {
         if let Some(answered) = server.resume(request).await {
             return answered;
         }
-        let leads = |it: &&Arc<Replica>| it.key.group() == group && it.local.leads();
+        let leads = |it: &&Arc<GroupReplica>| it.key.group() == group && it.local.leads();
         let leader = self.host.replicas().range(Key::all_of(group)).map(|(_, it)| it).rfind(leads).cloned();
         match leader {
             Some(replica) => {

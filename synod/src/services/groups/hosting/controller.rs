@@ -11,7 +11,7 @@ use synod_membership::redundancy::Condition;
 use synod_transport::ids::NodeId;
 use tokio::sync::{mpsc, oneshot};
 
-use super::host::Host;
+use super::host::GroupHost;
 use crate::base::error::groups::GroupError;
 use crate::base::message::health::DEFAULT_GROUP;
 use crate::base::quorum::is_majority;
@@ -47,7 +47,7 @@ pub(super) enum Outlook {
 }
 
 /// Creates groups and rebalances replicas. One task makes all decisions, so that each sees the loads that the previous one has left.
-pub(super) async fn run(host: Arc<Host>, mut creations: mpsc::Receiver<Creation>) {
+pub(super) async fn run(host: Arc<GroupHost>, mut creations: mpsc::Receiver<Creation>) {
     let (mut ticks, mut batch, mut settled) =
         (host.default.ticks.every(host.election_timeout / 4), Vec::new(), None);
     loop {
@@ -68,12 +68,12 @@ pub(super) async fn run(host: Arc<Host>, mut creations: mpsc::Receiver<Creation>
     }
 }
 
-pub(super) fn is_overdue(host: &Host, trouble: &Trouble) -> bool {
+pub(super) fn is_overdue(host: &GroupHost, trouble: &Trouble) -> bool {
     trouble.moved_at.is_some_and(|at| at.elapsed() > host.election_timeout * STALL_TIMEOUTS)
 }
 
 /// What the last survey says about the groups that are under-replicated or moving.
-fn outlooks(host: &Host) -> BTreeMap<u64, Outlook> {
+fn outlooks(host: &GroupHost) -> BTreeMap<u64, Outlook> {
     let Some(survey) = host.surveyor.latest() else { return BTreeMap::new() };
     let outlook = |it: &Trouble| match it.condition {
         Condition::Available if it.is_blocked || is_overdue(host, it) => Outlook::Stalled,
@@ -83,7 +83,7 @@ fn outlooks(host: &Host) -> BTreeMap<u64, Outlook> {
     survey.troubled.iter().map(|(id, it)| (*id, outlook(it))).collect()
 }
 
-async fn create(host: &Host, batch: Vec<Creation>) {
+async fn create(host: &GroupHost, batch: Vec<Creation>) {
     let _placing = host.surveyor.placing.lock().await;
     let catalog = host.catalog.read(Catalog::clone);
     let nodes = with_health(host, &catalog).await;
@@ -120,7 +120,7 @@ async fn create(host: &Host, batch: Vec<Creation>) {
 }
 
 /// Like [`nodes`], but a minority that can't store entries counts as full. A move needs no such check, because its new replica must catch up first.
-async fn with_health(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
+async fn with_health(host: &GroupHost, catalog: &Catalog) -> Vec<placement::Node> {
     let (mut nodes, ids) = (nodes(host, catalog), || catalog.hosts.values().map(|it| it.offer.node));
     let asked = ids().filter(|id| *id == host.identity.id.get() || host.is_connected(*id));
     let reports = host.default.changes.reports(asked.map(NodeId::new).collect(), Depth::Recent).await;
@@ -134,7 +134,7 @@ async fn with_health(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
 }
 
 /// Plans moves of replicas and leaders, and commits them to the catalog. Returns whether there was anything to do.
-async fn rebalance(host: &Host) -> bool {
+async fn rebalance(host: &GroupHost) -> bool {
     let _placing = host.surveyor.placing.lock().await;
     let (catalog, outlooks) = (host.catalog.read(Catalog::clone), outlooks(host));
     let (nodes, records, max_moves) = (nodes(host, &catalog), catalog.groups.clone(), host.options.max_moves);
@@ -158,11 +158,11 @@ async fn rebalance(host: &Host) -> bool {
     !changes.is_empty()
 }
 
-fn rank(host: &Host, known: &catalog::Host) -> Rank {
+fn rank(host: &GroupHost, known: &catalog::HostRecord) -> Rank {
     host.default.changes.priorities.policy().rank(NodeId::new(known.offer.node))
 }
 
-fn state(host: &Host, members: &Configuration, id: u64, known: &catalog::Host) -> State {
+fn state(host: &GroupHost, members: &Configuration, id: u64, known: &catalog::HostRecord) -> State {
     let (node, is_draining) = (known.offer.node, known.is_draining);
     // Check this first: a node measures a peer's silence from its own start, so a repaired node's former id would seem to be up.
     if host.surveyor.latest().is_some_and(|it| it.census.is_abandoned(id)) {
@@ -180,10 +180,10 @@ fn state(host: &Host, members: &Configuration, id: u64, known: &catalog::Host) -
 }
 
 /// Describes the catalog's hosts for placement, which identifies a node by the id of its shared log.
-pub(super) fn nodes(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
+pub(super) fn nodes(host: &GroupHost, catalog: &Catalog) -> Vec<placement::Node> {
     let members = host.default.members();
     let size = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
-    let node = |(id, known): (&u64, &catalog::Host)| {
+    let node = |(id, known): (&u64, &catalog::HostRecord)| {
         let mut node = placement::Node::new(NodeId::new(*id));
         (node.zone, node.capacity) = (known.offer.zone.clone(), size(known.offer.capacity));
         (node.replicas, node.leaders) = (size(known.staying), size(known.leaders));
@@ -198,7 +198,7 @@ pub(super) fn nodes(host: &Host, catalog: &Catalog) -> Vec<placement::Node> {
 
 /// Whether a group has lost its majority with this node's former data. The operator will mount that volume again if it exists, which hides
 /// whatever the node has stored meanwhile.
-fn awaits_volume(host: &Host, catalog: &Catalog, members: &Configuration, node: NodeId) -> bool {
+fn awaits_volume(host: &GroupHost, catalog: &Catalog, members: &Configuration, node: NodeId) -> bool {
     let is_needed = |old: NodeId| {
         catalog.groups.values().any(|group| {
             let others = group.replicas.iter().filter(|it| catalog.node_of(it) != Some(old.get())).count();

@@ -11,7 +11,7 @@ use synod_mux::Multiplexer;
 use synod_transport::ids::NodeId;
 
 use super::default::DefaultGroup;
-use super::replica::Replica;
+use super::replica::GroupReplica;
 use crate::base::environment::Environment;
 use crate::base::error::groups::GroupError;
 use crate::base::message::catalog::{CatalogRequest, GroupSpec};
@@ -25,10 +25,10 @@ use crate::services::groups::mirror::Mirror;
 use crate::services::redundancy::Surveyor;
 use crate::storage::record::NodeIdentity;
 
-pub(super) type Replicas = BTreeMap<Key, Arc<Replica>>;
+pub(super) type Replicas = BTreeMap<Key, Arc<GroupReplica>>;
 
 /// The state that a node's group tasks share. It keeps no store open, because clients that hold it can outlive the node.
-pub(super) struct Host {
+pub(super) struct GroupHost {
     /// The id of the shared log.
     pub(super) id: u64,
     pub(super) identity: NodeIdentity,
@@ -58,7 +58,7 @@ pub(super) struct Host {
     pub(super) redirects: AtomicUsize,
 }
 
-impl Host {
+impl GroupHost {
     pub(super) fn replicas(&self) -> RwLockReadGuard<'_, Replicas> {
         self.replicas.read().unwrap_or_else(PoisonError::into_inner)
     }

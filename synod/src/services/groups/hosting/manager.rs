@@ -11,10 +11,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tracing::Instrument as _;
 
-use super::host::Host;
+use super::host::GroupHost;
 use super::reconfiguration::Moving;
-use super::replica::{Factory, Failure, Replica};
-use super::upkeep::Upkeep;
+use super::replica::{Factory, Failure, GroupReplica};
+use super::upkeep::GroupUpkeep;
 use super::{label, recovery};
 use crate::net::rpc::Response;
 use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry, Change, Key};
@@ -35,10 +35,10 @@ pub(super) struct Examination {
 }
 
 pub(super) struct ReplicaManager {
-    host: Arc<Host>,
+    host: Arc<GroupHost>,
     factory: Arc<Factory>,
     moving: Moving,
-    upkeep: Upkeep,
+    upkeep: GroupUpkeep,
     tasks: JoinSet<(Key, Result<(), Failure>)>,
     /// The replicas of this node. One that has failed is tried again after a restart, unless its failure [may pass](Failure::may_pass).
     assigned: BTreeSet<Key>,
@@ -54,11 +54,11 @@ pub(super) struct ReplicaManager {
 }
 
 impl ReplicaManager {
-    pub(super) fn new(host: Arc<Host>, factory: Arc<Factory>, moving: Moving) -> Self {
+    pub(super) fn new(host: Arc<GroupHost>, factory: Arc<Factory>, moving: Moving) -> Self {
         // List the stores only here. Later, they may include a replica that is being restored, which must not be erased as unassigned.
         let assigned = factory.stores.keys().into_iter().filter(|key| *key != label::KEY).map(Key).collect();
         let (failed, unused, examined) = Default::default();
-        let upkeep = Upkeep::new(Arc::clone(&host));
+        let upkeep = GroupUpkeep::new(Arc::clone(&host));
         Self {
             host,
             factory,
@@ -151,7 +151,7 @@ impl ReplicaManager {
         own
     }
 
-    fn update(&self, replica: &Replica, catalog: &Catalog, record: &CatalogEntry) {
+    fn update(&self, replica: &GroupReplica, catalog: &Catalog, record: &CatalogEntry) {
         let route = |it: &Assignment| Some((members::id(it.member), NodeId::new(catalog.node_of(it)?)));
         replica.routes.set(record.replicas.iter().filter_map(route));
         let state = record.replica(replica.key.member()).map(|it| it.state);
@@ -306,6 +306,6 @@ impl ReplicaManager {
 }
 
 /// Asks a replica to stop. Its application may be busy, so this doesn't wait.
-fn stop(replica: &Replica) {
+fn stop(replica: &GroupReplica) {
     replica.local.handle.stop().now_or_never();
 }

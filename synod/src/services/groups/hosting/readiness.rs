@@ -11,7 +11,7 @@ use synod_transport::store::StoreError;
 use tokio::time::sleep;
 
 use super::controller::{self, Outlook};
-use super::host::Host;
+use super::host::GroupHost;
 use crate::base::message::health::DEFAULT_GROUP;
 use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry};
 use crate::services::groups::info::ReplicaState;
@@ -30,7 +30,7 @@ pub(super) async fn begin_rebuilding(record: &SharedRecord) -> Result<(), StoreE
 }
 
 /// Keeps the node's readiness up to date, and returns only on an error. The node must be registered.
-pub(super) async fn keep(host: &Host, record: &SharedRecord) -> Result<Infallible, StoreError> {
+pub(super) async fn keep(host: &GroupHost, record: &SharedRecord) -> Result<Infallible, StoreError> {
     await_share(host, record).await?;
     loop {
         host.default.unready.send_replace(own_stall(host).await);
@@ -40,7 +40,7 @@ pub(super) async fn keep(host: &Host, record: &SharedRecord) -> Result<Infallibl
 
 /// Describes a stalled replica of this node. A group that is stalled on all of its nodes doesn't count: no other node could serve it, and a
 /// load balancer would drop the healthy groups too.
-async fn own_stall(host: &Host) -> Option<String> {
+async fn own_stall(host: &GroupHost) -> Option<String> {
     let stalled = Some(host.default.changes.health.get().stalled.split_off(&(DEFAULT_GROUP + 1)))
         .filter(|it| !it.is_empty())?;
     let survey = host.surveyor.survey().await.ok();
@@ -48,7 +48,7 @@ async fn own_stall(host: &Host) -> Option<String> {
     stalled.into_iter().filter(can_apply).find_map(|group| host.stall_of(group))
 }
 
-async fn await_share(host: &Host, record: &SharedRecord) -> Result<(), StoreError> {
+async fn await_share(host: &GroupHost, record: &SharedRecord) -> Result<(), StoreError> {
     let stored = record.with(|record| record.identity.get::<bool>(REBUILDING)).await;
     let is_rebuilding = stored?.is_some();
     // Wait for the join first. Until then, the node may not know which member it replaces, and is assigned replicas only as a learner.
@@ -70,7 +70,7 @@ async fn await_share(host: &Host, record: &SharedRecord) -> Result<(), StoreErro
 
 /// Waits until each replica has restored its snapshot, and records the stalled ones. A replica answers a read only after the restore, and
 /// knows by then whether this program can use its database.
-async fn await_restores(host: &Host) {
+async fn await_restores(host: &GroupHost) {
     let replicas = Vec::from_iter(host.replicas().values().cloned());
     let mut stalled = BTreeSet::new();
     for replica in replicas {
@@ -82,7 +82,7 @@ async fn await_restores(host: &Host) {
 }
 
 /// Why the node isn't ready. A node that has kept its disk waits only for its own replicas.
-fn obstacle(host: &Host, survey: &Survey, is_rebuilding: bool) -> Option<String> {
+fn obstacle(host: &GroupHost, survey: &Survey, is_rebuilding: bool) -> Option<String> {
     let (census, catalog) = (&survey.census, &survey.census.catalog);
     let mut nodes = controller::nodes(host, catalog);
     let is_expected = |node: NodeId| {

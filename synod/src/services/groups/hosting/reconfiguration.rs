@@ -8,8 +8,8 @@ use synod_membership::configuration::Configuration;
 use synod_transport::ids::NodeId;
 use tokio::time::{Instant, timeout};
 
-use super::host::Host;
-use super::replica::Replica;
+use super::host::GroupHost;
+use super::replica::GroupReplica;
 use super::seats::seats;
 use crate::base::error::OperationError;
 use crate::base::message::health::Health;
@@ -29,7 +29,7 @@ const RETRY_TIMEOUTS: u32 = 8;
 /// The groups that are moving, according to the catalog.
 pub(super) type Moving = Arc<Mutex<BTreeSet<Key>>>;
 
-pub(super) async fn run(host: Arc<Host>, moving: Moving) {
+pub(super) async fn run(host: Arc<GroupHost>, moving: Moving) {
     let mut ticks = host.default.ticks.every(host.election_timeout / TICKS);
     // `waiting` says when each replica may be tried again whose attempt is running or has failed.
     let (mut running, mut waiting) = (FuturesUnordered::new(), BTreeMap::<Key, Instant>::new());
@@ -68,7 +68,7 @@ pub(super) async fn run(host: Arc<Host>, moving: Moving) {
 }
 
 /// Takes all steps that are possible now, and tells the catalog what is done. Returns false after a transfer that has failed.
-async fn reconfigure(host: &Host, replica: &Replica) -> bool {
+async fn reconfigure(host: &GroupHost, replica: &GroupReplica) -> bool {
     let (group, changes) = (replica.key.group(), &host.default.changes);
     // A stalled replica leads only for a moment, and might remove the last replica that applies commands.
     while replica.local.handle.status().stalled.is_none() {
@@ -97,7 +97,7 @@ async fn reconfigure(host: &Host, replica: &Replica) -> bool {
     true
 }
 
-async fn report(host: &Host, group: u64, record: &CatalogEntry, members: &Configuration) {
+async fn report(host: &GroupHost, group: u64, record: &CatalogEntry, members: &Configuration) {
     let done = |it: &Assignment| match (it.state, Key::new(group, it.member)) {
         (ReplicaState::Joining, key) if members.votes(id(it.member)) => Some(Change::Promoted(key)),
         (ReplicaState::Leaving, key) if members.is_retired(id(it.member)) => Some(Change::Removed(key)),
@@ -110,7 +110,12 @@ async fn report(host: &Host, group: u64, record: &CatalogEntry, members: &Config
 }
 
 /// Whether the preferred leader, which is on `node`, should take over from `replica` now.
-async fn should_lead(host: &Host, replica: &Replica, record: &CatalogEntry, node: Option<NodeId>) -> bool {
+async fn should_lead(
+    host: &GroupHost,
+    replica: &GroupReplica,
+    record: &CatalogEntry,
+    node: Option<NodeId>,
+) -> bool {
     let changes = &host.default.changes;
     // Check the priorities again: the catalog may be out of date, or come from a release that knows no priorities.
     let node = node.filter(|it| host.is_connected(it.get()) && changes.priorities.policy().permits(*it));

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use synod_transport::store::StoreError;
 use tokio::time::{sleep, timeout};
 
-use super::host::Host;
+use super::host::GroupHost;
 use super::label::{Label, StoredLabel};
 use super::readiness::begin_rebuilding;
 use crate::base::retry::Retry;
@@ -20,7 +20,7 @@ const QUICK_ATTEMPTS: u32 = 100;
 /// Registers this node in the catalog, after a linearizable read. No replica may start earlier: a restarted node replays old versions of the
 /// catalog, whose replicas may have been erased since, and would vote without knowing what they have promised.
 pub(super) async fn register(
-    host: &Host,
+    host: &GroupHost,
     stored: &mut StoredLabel,
     record: &SharedRecord,
 ) -> Result<(), Unregistered> {
@@ -63,7 +63,7 @@ pub(super) enum Unregistered {
     Store(#[from] StoreError),
 }
 
-pub(super) async fn keep(host: &Host, stored: &mut StoredLabel) -> String {
+pub(super) async fn keep(host: &GroupHost, stored: &mut StoredLabel) -> String {
     let mut turn = 0;
     loop {
         host.default.ticks.next(host.election_timeout).await;
@@ -88,14 +88,14 @@ pub(super) async fn keep(host: &Host, stored: &mut StoredLabel) -> String {
     }
 }
 
-fn missing_kind(host: &Host) -> Option<String> {
+fn missing_kind(host: &GroupHost) -> Option<String> {
     let catalog = host.catalog.read(Catalog::clone);
     catalog.groups.values().map(|it| &it.definition.kind).find(|kind| !host.kinds.contains(kind)).cloned()
 }
 
 /// The change that registers this node, or `None` if its entry in the catalog is up to date.
-fn registration(host: &Host) -> Option<Change> {
-    let Host { id, identity, options, catalog, .. } = host;
+fn registration(host: &GroupHost) -> Option<Change> {
+    let GroupHost { id, identity, options, catalog, .. } = host;
     let (zone, capacity) = (options.zone.clone(), options.max_replicas as u64);
     let offer = Offer {
         node: identity.id.get(),

@@ -32,7 +32,7 @@ use crate::storage::owner::Expected;
 use crate::storage::{GroupStores, Log};
 
 /// A replica that runs until its driver is told to stop.
-pub(super) struct Replica {
+pub(super) struct GroupReplica {
     pub(super) key: Key,
     pub(super) local: LocalReplica,
     pub(super) kind: Arc<Kind>,
@@ -120,7 +120,11 @@ pub(super) struct Factory {
 
 impl Factory {
     /// Opens the stores of a replica, and builds its driver. This blocks.
-    pub(super) fn open(&self, key: Key, record: &CatalogEntry) -> Result<(Replica, Running), StartError> {
+    pub(super) fn open(
+        &self,
+        key: Key,
+        record: &CatalogEntry,
+    ) -> Result<(GroupReplica, Running), StartError> {
         let engine = match record.definition.protocol.parse() {
             Ok(protocol) => Engine::of(protocol),
             Err(_) if record.definition.protocol == *self.engine.name => self.engine.clone(),
@@ -160,7 +164,7 @@ impl Factory {
         let (local, driver) =
             (engine.assemble)(&self.common, blueprint, Attachment::Shared { port, is_eager })?;
         let reason = Arc::clone(&local.stored.reason);
-        let replica = Replica {
+        let replica = GroupReplica {
             key,
             local,
             kind,

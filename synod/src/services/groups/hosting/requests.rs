@@ -8,9 +8,9 @@ use synod_node::SnapshotError;
 use tokio::sync::{mpsc, oneshot};
 
 use super::controller::Creation;
-use super::host::{Host, reply};
+use super::host::{GroupHost, reply};
 use super::manager::Examination;
-use super::replica::Replica;
+use super::replica::GroupReplica;
 use super::restoring::Step;
 use crate::base::error::groups::GroupError;
 use crate::base::message::SnapshotReport;
@@ -27,7 +27,7 @@ const PAGE: usize = 1000;
 
 /// Answers the requests that concern groups. The errors of its methods are responses for the client.
 pub(crate) struct GroupServer {
-    pub(super) host: Arc<Host>,
+    pub(super) host: Arc<GroupHost>,
     pub(super) creations: mpsc::Sender<Creation>,
     pub(super) examinations: mpsc::Sender<Examination>,
     pub(super) restores: mpsc::Sender<Step>,
@@ -51,7 +51,8 @@ impl GroupServer {
 
     /// For each replica on this node whose latest snapshot has failed: its group and the cause.
     pub(crate) fn snapshot_failures(&self) -> Vec<String> {
-        let failure = |it: &Arc<Replica>| Some((it.key.group(), it.local.handle.status().snapshot_failure?));
+        let failure =
+            |it: &Arc<GroupReplica>| Some((it.key.group(), it.local.handle.status().snapshot_failure?));
         let failures: Vec<_> = self.host.replicas().values().filter_map(failure).collect();
         let describe = |(group, why): (u64, String)| {
             self.host
@@ -204,7 +205,7 @@ impl GroupServer {
 
     fn nodes(&self) -> Vec<NodeInfo> {
         let hosts = self.host.catalog.read(|catalog| catalog.hosts.clone());
-        let describe = |host: crate::services::groups::catalog::Host| NodeInfo {
+        let describe = |host: crate::services::groups::catalog::HostRecord| NodeInfo {
             id: host.offer.node,
             is_up: self.host.is_up(host.offer.node),
             zone: host.offer.zone,

@@ -18,7 +18,7 @@ use synod_transport::store::{SnapshotMeta, SnapshotStore as _};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::host::{Host, reply};
+use super::host::{GroupHost, reply};
 use super::recovery;
 use super::replica::{Factory, failed};
 use crate::base::error::StartError;
@@ -40,7 +40,7 @@ pub(super) struct Step {
 
 /// Runs the steps of a restore. The errors of its methods are responses for the client.
 struct Restorer {
-    host: Arc<Host>,
+    host: Arc<GroupHost>,
     factory: Arc<Factory>,
     upload: Option<Upload>,
     /// Prepared replicas of unfinished restores. The catalog may still list them, until their groups are deleted.
@@ -59,7 +59,7 @@ struct Upload {
 }
 
 /// Restores one group at a time. A step that has begun is finished even if its caller has gone, so each can be repeated.
-pub(super) async fn run(host: Arc<Host>, factory: Arc<Factory>, mut steps: mpsc::Receiver<Step>) {
+pub(super) async fn run(host: Arc<GroupHost>, factory: Arc<Factory>, mut steps: mpsc::Receiver<Step>) {
     let mut restorer = Restorer { host, factory, upload: None, abandoned: Vec::new() };
     loop {
         let next = match &restorer.upload {

@@ -4,13 +4,13 @@ use std::cmp::Reverse;
 
 use synod_transport::ids::NodeId;
 
-use super::host::Host;
+use super::host::GroupHost;
 use crate::replica::steering::Seats;
 use crate::services::groups::catalog::{Assignment, Catalog, MemberId};
 use crate::services::groups::info::ReplicaState;
 use crate::services::groups::members::id;
 
-pub(super) fn seats(host: &Host, catalog: &Catalog, group: u64) -> Seats {
+pub(super) fn seats(host: &GroupHost, catalog: &Catalog, group: u64) -> Seats {
     let replicas = catalog.groups.get(&group).into_iter().flat_map(|it| &it.replicas);
     Seats {
         nodes: replicas.filter_map(|it| Some((id(it.member), NodeId::new(catalog.node_of(it)?)))).collect(),
@@ -20,7 +20,7 @@ pub(super) fn seats(host: &Host, catalog: &Catalog, group: u64) -> Seats {
 
 /// The active replicas of the same group on other nodes that are up, each with its node, best first: nodes that aren't draining, then the
 /// catalog's preferred leader, then by priority. Among equals, the order depends on the group, so that the leaderships spread over the nodes.
-pub(super) fn successors(host: &Host, catalog: &Catalog, group: u64) -> Vec<(MemberId, u64)> {
+pub(super) fn successors(host: &GroupHost, catalog: &Catalog, group: u64) -> Vec<(MemberId, u64)> {
     let Some(record) = catalog.groups.get(&group) else { return Vec::new() };
     let with_node = |it: &Assignment| Some((it.member, catalog.node_of(it)?));
     let active = record.replicas.iter().filter(|it| it.state == ReplicaState::Active).filter_map(with_node);

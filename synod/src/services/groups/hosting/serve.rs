@@ -14,8 +14,8 @@ use synod_service::internal::{DISK_FULL, guarded_request, is_unmet, take_fence};
 use synod_transport::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
-use super::host::{Host, reply};
-use super::replica::Replica;
+use super::host::{GroupHost, reply};
+use super::replica::GroupReplica;
 use super::seats::successors;
 use crate::base::metrics::GROUPS_DIVERGED;
 use crate::net::rpc::{Calls, Request, Response, Responses};
@@ -40,7 +40,7 @@ const CHECKS: u8 = 2;
 const FENCE_ATTEMPTS: usize = 4;
 
 /// A replica on its node.
-pub(super) struct Hosted<'a>(pub(super) &'a Host, pub(super) &'a Replica);
+pub(super) struct Hosted<'a>(pub(super) &'a GroupHost, pub(super) &'a GroupReplica);
 
 impl Serve for Hosted<'_> {
     fn handle(&self) -> &Handle<AnyService> {
@@ -64,9 +64,9 @@ impl Serve for Hosted<'_> {
     }
 }
 
-impl Host {
-    fn serving(&self, group: u64) -> Option<Arc<Replica>> {
-        let serves = |it: &&Arc<Replica>| it.is_active.load(Relaxed) || it.local.leads();
+impl GroupHost {
+    fn serving(&self, group: u64) -> Option<Arc<GroupReplica>> {
+        let serves = |it: &&Arc<GroupReplica>| it.is_active.load(Relaxed) || it.local.leads();
         let replica = self.replicas().range(Key::all_of(group)).map(|(_, it)| it).rfind(serves).cloned();
         replica.filter(|it| it.key.group() == group)
     }
@@ -111,7 +111,7 @@ impl Host {
         Some(Box::pin(poll_fn(move |cx| batch.poll_next(cx, &admitted.hosted()))))
     }
 
-    fn check_call(&self, replica: &Replica, request: &Bytes) -> Result<(), Response> {
+    fn check_call(&self, replica: &GroupReplica, request: &Bytes) -> Result<(), Response> {
         // Validate the command before it enters the log, because a replica that can't decode an entry stalls.
         (replica.kind.app.validate)(request).map_err(|why| self.unknown_command(replica.key.group(), why))?;
         if self.is_disk_full.load(Relaxed)
@@ -126,7 +126,7 @@ impl Host {
     /// Proposes a command. A follower's replica gets the command too: that wakes it, so it finds out if its leader has gone.
     async fn call(
         &self,
-        replica: &Replica,
+        replica: &GroupReplica,
         owner: Option<String>,
         request: Bytes,
     ) -> Result<Response, Response> {
@@ -152,7 +152,7 @@ impl Host {
         Ok(Hosted(self, replica).call(owner, request).await)
     }
 
-    pub(super) fn configured<'a>(&'a self, replica: &'a Replica) -> Configured<'a> {
+    pub(super) fn configured<'a>(&'a self, replica: &'a GroupReplica) -> Configured<'a> {
         Configured {
             node: &self.default,
             app: replica.kind.app,
@@ -163,7 +163,7 @@ impl Host {
 
     /// The response to a write while this leader's disk is full. The client retries if the leader can hand over to a node with room,
     /// unless the latest attempt has failed.
-    fn refusal_for_full_disk(&self, replica: &Replica) -> Response {
+    fn refusal_for_full_disk(&self, replica: &GroupReplica) -> Response {
         let (members, own) = (self.default.members(), self.identity.id);
         let has_room =
             |node| members.get(NodeId::new(node)).is_some_and(|it| !self.default.space.is_full(it.store.0));
@@ -180,7 +180,7 @@ impl Host {
     /// Proposes a request behind a [permit](crate::services::locks::permit). `None` if the lock is lost.
     async fn call_while_held(
         &self,
-        replica: &Replica,
+        replica: &GroupReplica,
         fence: Bytes,
         request: Bytes,
     ) -> Result<Option<Response>, Response> {
@@ -214,7 +214,7 @@ impl Host {
 
     async fn query(
         &self,
-        replica: &Replica,
+        replica: &GroupReplica,
         consistency: Consistency,
         query: Bytes,
     ) -> Result<Response, Response> {
@@ -224,7 +224,7 @@ impl Host {
         Ok(Hosted(self, replica).query(consistency, query, beside).await)
     }
 
-    async fn confirm_leader(&self, replica: &Replica) -> Result<Response, Response> {
+    async fn confirm_leader(&self, replica: &GroupReplica) -> Result<Response, Response> {
         let hosted = Hosted(self, replica);
         replica.local.handle.read(Consistency::Linearizable, |_| ()).await.map_err(|it| hosted.unread(it))?;
         Ok(match replica.local.leads() {
@@ -261,7 +261,7 @@ impl Host {
                 // Pause between groups, because each checksum takes a thread and a copy of the state on every replica.
                 sleep(pause).await;
             }
-            let has_diverged = |it: &&Arc<Replica>| it.feed.condition().digests().diverged().is_some();
+            let has_diverged = |it: &&Arc<GroupReplica>| it.feed.condition().digests().diverged().is_some();
             let diverged = self.replicas().values().filter(has_diverged).count();
             gauge!(GROUPS_DIVERGED, "node" => self.identity.id.get().to_string()).set(diverged as f64);
         }
@@ -317,7 +317,11 @@ impl Host {
     }
 
     /// Counts a request against the limits, or refuses it. A group's only request may exceed them, so that other groups can't starve that group.
-    fn admit<'a>(&'a self, replica: &'a Replica, len: usize) -> Result<Admitted<'a, &'a Replica>, Response> {
+    fn admit<'a>(
+        &'a self,
+        replica: &'a GroupReplica,
+        len: usize,
+    ) -> Result<Admitted<'a, &'a GroupReplica>, Response> {
         let admitted = self.count(replica, len + REQUEST_BYTES);
         if admitted.fits || admitted.is_exempt {
             return Ok(admitted);
@@ -326,7 +330,7 @@ impl Host {
         Err(Response::Busy("the group or its node has too many requests in progress".to_owned()))
     }
 
-    fn count<R: Deref<Target = Replica>>(&self, replica: R, cost: usize) -> Admitted<'_, R> {
+    fn count<R: Deref<Target = GroupReplica>>(&self, replica: R, cost: usize) -> Admitted<'_, R> {
         let limit = self.options.max_bytes_in_flight;
         let own = replica.bytes_in_flight.fetch_add(cost, Relaxed);
         let all = self.bytes_in_flight.fetch_add(cost, Relaxed);
@@ -336,8 +340,8 @@ impl Host {
 }
 
 /// A request or a batch that counts against the limits.
-struct Admitted<'a, R: Deref<Target = Replica>> {
-    host: &'a Host,
+struct Admitted<'a, R: Deref<Target = GroupReplica>> {
+    host: &'a GroupHost,
     replica: R,
     cost: usize,
     fits: bool,
@@ -345,13 +349,13 @@ struct Admitted<'a, R: Deref<Target = Replica>> {
     is_exempt: bool,
 }
 
-impl Admitted<'_, Arc<Replica>> {
+impl Admitted<'_, Arc<GroupReplica>> {
     fn hosted(&self) -> Hosted<'_> {
         Hosted(self.host, &self.replica)
     }
 }
 
-impl<R: Deref<Target = Replica>> Drop for Admitted<'_, R> {
+impl<R: Deref<Target = GroupReplica>> Drop for Admitted<'_, R> {
     fn drop(&mut self) {
         self.host.bytes_in_flight.fetch_sub(self.cost, Relaxed);
         self.replica.bytes_in_flight.fetch_sub(self.cost, Relaxed);

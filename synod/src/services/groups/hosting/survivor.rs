@@ -10,7 +10,7 @@ use synod_membership::redundancy::Condition;
 use synod_transport::ids::{LogIndex, NodeId, Position};
 use tokio::sync::oneshot;
 
-use super::host::Host;
+use super::host::GroupHost;
 use super::manager::Examination;
 use super::requests::GroupServer;
 use crate::net::rpc::{Request, Response};
@@ -114,7 +114,7 @@ impl GroupServer {
         key: Key,
         recover_at: Option<Position>,
     ) -> Result<Option<Position>, Response> {
-        let Host { identity, default, router, .. } = &*self.host;
+        let GroupHost { identity, default, router, .. } = &*self.host;
         if node == identity.id {
             return self.examine_here(key, recover_at).await;
         }

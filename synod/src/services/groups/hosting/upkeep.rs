@@ -8,7 +8,7 @@ use metrics::{counter, gauge};
 use tokio::task::JoinSet;
 
 use super::attention::Attention;
-use super::host::Host;
+use super::host::GroupHost;
 use super::kind::WATCH_BYTES;
 use super::replica::Factory;
 use super::seats::seats;
@@ -31,8 +31,8 @@ const IDLE_TICKS: u32 = 10 * SLOW_TICKS;
 /// While the disk is full, `max_log_bytes` is divided by this number.
 const FULL_DIVISOR: u64 = 16;
 
-pub(super) struct Upkeep {
-    host: Arc<Host>,
+pub(super) struct GroupUpkeep {
+    host: Arc<GroupHost>,
     compaction: JoinSet<()>,
     /// Whether the logs may have changed since they were measured.
     is_stale: bool,
@@ -46,8 +46,8 @@ pub(super) struct Upkeep {
     attention: Attention,
 }
 
-impl Upkeep {
-    pub(super) fn new(host: Arc<Host>) -> Self {
+impl GroupUpkeep {
+    pub(super) fn new(host: Arc<GroupHost>) -> Self {
         let (compaction, growth, attention) = Default::default();
         Self { host, compaction, is_stale: true, turn: 0, idle: 0, seen: (u64::MAX, 0), growth, attention }
     }
@@ -145,7 +145,7 @@ impl Upkeep {
 }
 
 /// Enforces `max_log_bytes` as the shared log grows, because ticks are too rare for a small disk. If snapshots can't keep up, writes wait for them.
-async fn follow_growth(host: Arc<Host>, stores: GroupStores, keep_bytes: u64) {
+async fn follow_growth(host: Arc<GroupHost>, stores: GroupStores, keep_bytes: u64) {
     let is_crowded = &host.default.space.is_crowded;
     let is_too_long = || stores.written_bytes() > stores.volume.shared_log_bytes();
     loop {
@@ -172,7 +172,7 @@ async fn follow_growth(host: Arc<Host>, stores: GroupStores, keep_bytes: u64) {
 /// Chooses the replicas to compact if the logs exceed `limit`: those with the longest logs, until the rest take at most half of the limit.
 /// Each comes with whether it should purge its whole log. Otherwise, up to `keep_bytes` of entries stay behind its snapshot.
 fn longest(
-    host: &Host,
+    host: &GroupHost,
     mut sizes: Vec<(u64, u64)>,
     limit: u64,
     keep_bytes: u64,
@@ -193,7 +193,7 @@ fn longest(
 }
 
 /// What the node's scrub, its repair of damaged files and its handovers look after.
-pub(super) fn replica_set(host: &Arc<Host>, factory: &Factory) -> ReplicaSet {
+pub(super) fn replica_set(host: &Arc<GroupHost>, factory: &Factory) -> ReplicaSet {
     let (host, seated) = (Arc::clone(host), Arc::clone(host));
     ReplicaSet {
         seats: Box::new(move |group| seated.catalog.read(|it| seats(&seated, it, group))),
@@ -206,7 +206,7 @@ pub(super) fn replica_set(host: &Arc<Host>, factory: &Factory) -> ReplicaSet {
 /// Gives back the space of groups that have become small.
 pub(super) fn collect_garbage(
     node: &StartedReplica,
-    host: Arc<Host>,
+    host: Arc<GroupHost>,
     stores: GroupStores,
 ) -> impl Future<Output = ()> + use<> {
     let shrinker = Shrinker::new(LogFiles::Shared(stores), &node.options, node.environment.clone());
