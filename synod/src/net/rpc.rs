@@ -73,11 +73,6 @@ pub(crate) trait Rpc: Send + Sync {
         None
     }
 
-    /// Whether a client with this many calls in flight gains from batches.
-    fn gains_from_batches(&self, _in_flight: usize) -> bool {
-        true
-    }
-
     /// See [`Cluster::enter`].
     fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, Stopping> {
         Ok(None)
@@ -153,9 +148,6 @@ impl Cluster for Application {
     }
 
     fn join_batch(&self, call: &NewCall<'_>) -> Option<Ticket> {
-        if !self.rpc.gains_from_batches(call.in_flight) {
-            return None;
-        }
         let runtime = runtime::Handle::try_current().ok()?;
         let (ticket, new) = self.batcher.join(runtime.id(), call);
         if let Some(batch) = new {

@@ -15,6 +15,10 @@ use crate::waiting::Proposals;
 /// heartbeats. Two such groups fit into the window of `synod-wal`.
 const BYTES_PER_SYNC: usize = 6 << 20;
 
+/// How often a driver among many busy ones yields before a step. The callers that it has just answered need that many turns of the runtime to
+/// come back with their next batch. If the step began without them, a group's callers would stay split over several small steps.
+const CROWDED_YIELDS: u8 = 4;
+
 #[derive(Default)]
 pub(crate) struct Intake {
     /// The bytes that were proposed since the last receipt.
@@ -54,8 +58,11 @@ impl Intake {
 
     /// Lets the tasks run that are ready now. `yield_now` would also poll for I/O, which costs a system call.
     pub(crate) async fn gather(&mut self) {
+        let is_crowded = self.pipelining.as_ref().is_some_and(Pipelining::is_crowded);
+        let mut yields = 0..if is_crowded { CROWDED_YIELDS } else { 1 };
+        self.gathering = Gathering::Done;
         poll_fn(|cx| {
-            if core::mem::replace(&mut self.gathering, Gathering::Done) == Gathering::Done {
+            if yields.next().is_none() {
                 return Poll::Ready(());
             }
             cx.waker().wake_by_ref();
@@ -114,6 +121,17 @@ mod tests {
         assert_eq!(count(Options { max_batch_bytes: 10, ..Options::default() }, &[11, 1]), 1);
         let window = Options { max_bytes_in_flight: 2 * COST_BYTES + 10, ..Options::default() };
         assert_eq!([count(window, &[5, 5, 0]), count(window, &[5, 6])], [2, 1]);
+    }
+
+    #[test]
+    fn only_a_driver_among_many_busy_ones_yields_until_its_callers_are_back() {
+        let yields = |busy: usize| {
+            let pipelining = Some(Pipelining::new(std::sync::Arc::new(busy.into())));
+            let mut intake = Intake { pipelining, ..Intake::default() };
+            let (mut gather, cx) = (pin!(intake.gather()), &mut Context::from_waker(Waker::noop()));
+            (0..u8::MAX).find(|_| gather.as_mut().poll(cx).is_ready())
+        };
+        assert_eq!([yields(1), yields(100)], [Some(1), Some(CROWDED_YIELDS)]);
     }
 
     #[test]

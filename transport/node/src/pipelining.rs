@@ -25,7 +25,12 @@ impl Pipelining {
     /// Call it in each round.
     pub(crate) fn allows_step(&mut self, in_flight: usize) -> bool {
         self.count(in_flight > 0);
-        !(1..MANY_PROPOSALS).contains(&in_flight) || self.busy.load(Relaxed) < MANY_DRIVERS
+        !(1..MANY_PROPOSALS).contains(&in_flight) || !self.is_crowded()
+    }
+
+    /// Whether many drivers of the pool are busy.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.busy.load(Relaxed) >= MANY_DRIVERS
     }
 
     fn count(&mut self, is_busy: bool) {

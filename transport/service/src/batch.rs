@@ -35,7 +35,7 @@ pub struct NewCall<'a> {
     pub(crate) request: Request<'a>,
     pub(crate) deadline: Instant,
     /// How many commands its client has in flight, with this one.
-    pub in_flight: usize,
+    pub(crate) in_flight: usize,
 }
 
 /// The open batch of a client, and the runtime `R` of its task. Callers on another runtime don't join it, because nobody may be driving this one.

@@ -8,9 +8,6 @@ use async_trait::async_trait;
 use crate::net::rpc::route::{ANY_CALL, Lesson, Path, follow, learn_from};
 use crate::net::rpc::{Calls, Request, Response, Responses, Rpc, Stopping, Target};
 
-/// With many busy groups of fewer callers each, batches cost more than they save: see `cargo xtask bench groups`.
-const MIN_CALLERS: usize = 64;
-
 /// One group, as its clients see it.
 pub(super) struct Route {
     cluster: Arc<dyn Rpc>,
@@ -63,10 +60,6 @@ impl Rpc for Route {
             Some(node) => learn_from(self, node, responses),
             None => responses,
         })
-    }
-
-    fn gains_from_batches(&self, in_flight: usize) -> bool {
-        in_flight >= MIN_CALLERS
     }
 
     fn enter(&self) -> Result<Option<Arc<dyn Any + Send + Sync>>, Stopping> {
