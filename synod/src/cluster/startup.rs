@@ -266,7 +266,9 @@ async fn complete(
 fn look_after_app(node: &StartedReplica, services: Arc<Services>) {
     let StartedReplica { group, lifecycle, options, .. } = node;
     lifecycle.spawn(compare_states(Arc::clone(&services.log), options.compare_every));
-    lifecycle.spawn(Arc::clone(&group.changes.sources).keep(node.record.clone()));
+    lifecycle.spawn_graceful(
+        Arc::clone(&group.changes.sources).keep(node.record.clone(), lifecycle.shutdown.clone()),
+    );
     lifecycle.spawn(Supervisor::new(node).keep(services.feed.condition().clone()));
     if services.log.app.is_sql {
         lifecycle.spawn(keep_settings(Arc::clone(&services)));

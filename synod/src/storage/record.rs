@@ -11,7 +11,7 @@
 //! | `database` | that the default group's database names its owner |
 //! | `legacy` | which release has applied the commands of earlier clients, because releases differ in how they read a one-way `rename` |
 //! | `outvoted` | the wrong replicas that haven't been rebuilt yet |
-//! | `sources` | the replicas that have received a snapshot since their last comparison |
+//! | `sources` | the replicas whose state is from a snapshot that no comparison has confirmed yet |
 //! | `address`, `names`, `peers`, `versions` | the node's last address, and the members' host names, addresses and programs |
 //! | `rivals` | the members of another cluster that claims this node's name |
 //!

@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use synod_transport::store::StoreError;
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 use super::record::{NodeRecord, SharedRecord};
 
@@ -58,7 +59,7 @@ impl Sources {
         }
     }
 
-    /// Notes that all voters had the same state after this entry.
+    /// Notes that independent voters have confirmed the state after this entry.
     pub(crate) fn confirm(&self, seat: Seat, index: u64) {
         let mut all = self.lock();
         if all.get(&seat).is_some_and(|it| it.index <= index) {
@@ -67,21 +68,28 @@ impl Sources {
         }
     }
 
-    /// Stores each change, until the node stops.
-    pub(crate) async fn keep(self: Arc<Self>, record: SharedRecord) {
+    /// Stores each change, including the last one before the shutdown.
+    pub(crate) async fn keep(self: Arc<Self>, record: SharedRecord, shutdown: CancellationToken) {
         let mut pause = WRITE_INTERVAL;
         loop {
-            self.changed.notified().await;
+            tokio::select! {
+                biased;
+                () = self.changed.notified() => {}
+                () = shutdown.cancelled() => return,
+            }
             let all = Some(self.lock().clone()).filter(|it| !it.is_empty());
             pause = match record.with(move |record| record.set(SOURCES, all.as_ref())).await {
                 Ok(()) => WRITE_INTERVAL,
                 Err(error) => {
                     tracing::warn!(%error, "cannot record which replicas have received a snapshot");
+                    if shutdown.is_cancelled() {
+                        return;
+                    }
                     self.changed.notify_one();
                     Duration::from_secs(60).min(pause * 2)
                 }
             };
-            tokio::time::sleep(pause).await;
+            shutdown.run_until_cancelled(tokio::time::sleep(pause)).await;
         }
     }
 

@@ -195,7 +195,14 @@ async fn a_leader_and_a_copy_of_its_state_outvote_nobody() {
             sums.await_comparisons(right, 6).await;
             assert_eq!((sums.incidents(), sums.client(right).await.query_stale(&0).await), (0, Ok(1)));
         }
-        assert!(sums.group.is_some() || sums.nodes[right].diverged().await.unwrap().is_some());
+        if sums.group.is_none() {
+            let node = &sums.nodes[right];
+            assert!(node.diverged().await.unwrap().is_some());
+            // As the leader, it agrees with the checksum in the log, which confirms nothing.
+            node.admin().transfer(Some(node.identity().id.get())).await.unwrap();
+            sums.await_comparisons(right, 6).await;
+            assert_eq!((sums.incidents(), node.client().query(&0).await), (0, Ok(1)));
+        }
         sums.stop().await;
     }
 }

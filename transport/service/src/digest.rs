@@ -103,11 +103,6 @@ impl Digests {
         self.lock().equal = index;
     }
 
-    /// The last entry after which this state was equal to the leader's or the majority's.
-    pub fn last_equal(&self) -> u64 {
-        self.lock().equal
-    }
-
     /// Notes that a majority has another checksum after this entry, although that doesn't prove the state wrong.
     pub fn report(&self, index: u64) {
         self.lock().differs(index);

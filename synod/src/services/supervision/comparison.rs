@@ -33,6 +33,14 @@ enum Finding {
     Open,
 }
 
+/// Whether a state can be trusted, according to the other voters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Support {
+    Confirmed,
+    Unknown,
+    Disputed,
+}
+
 impl Supervised {
     /// Returns once this checksum is judged, no verdict is possible, or there is something newer to do.
     pub(super) async fn compare(&self, own: &Digest) {
@@ -69,11 +77,9 @@ impl Supervised {
                     let agree = |id: &NodeId| {
                         answers.get(id).and_then(|it| other.matches(it.as_ref()?)) == Some(true)
                     };
-                    // Another program's write to the database counts as the second witness.
-                    let was_written = !self.replica.stored.may_compare_early(PATIENCE);
                     let are_independent =
                         self.are_independent(voters.into_iter().filter(agree).collect()).await;
-                    if was_written || are_independent == Some(true) {
+                    if are_independent == Some(true) {
                         return self.condition.outvote(verdict(&format!("after entry {index}")));
                     }
                     digests.report(index);
@@ -109,16 +115,18 @@ impl Supervised {
         self.condition.is_wrong() || self.condition.is_suspect() || self.condition.digests().has_new()
     }
 
-    fn seat(&self) -> Seat {
+    pub(super) fn seat(&self) -> Seat {
         (self.group(), self.siblings.own.get())
     }
 
     /// Whether at least two of these voters have reached their state independently. `None` if one doesn't answer.
     async fn are_independent(&self, voters: Vec<NodeId>) -> Option<bool> {
-        let own = self.supervisor.node.changes.sources.get(self.seat()).map_or(0, |it| it.index);
-        let equal = own.max(self.condition.digests().last_equal());
-        // A copy of a state that this replica has had too can't have caused the difference.
-        let may_be_cause = |it: &Source| it.index > equal && it.member != self.siblings.own.get();
+        let own = self.supervisor.node.changes.sources.get(self.seat());
+        // A copy can't have caused the difference if this replica has sent it, or has the same sender's state from no earlier entry.
+        let may_be_cause = |it: &Source| {
+            it.member != self.siblings.own.get()
+                && !own.is_some_and(|own| own.member == it.member && own.index >= it.index)
+        };
         let (asked, mut sources) = (voters.len(), BTreeMap::new());
         for (id, response) in self.siblings.ask(voters, ReplicaRequest::Source).await {
             let Response::Done(reply) = response else { return None };
@@ -128,15 +136,15 @@ impl Supervised {
         (sources.len() == asked).then(|| witnesses(&sources) > 1)
     }
 
-    /// Whether the leader's state may be wrong too, according to the first comparison after `committed`. A copy of it could outvote the right one.
-    pub(super) async fn is_disputed(&self, leader: NodeId, committed: u64) -> bool {
+    /// What the other voters say about the leader's state, in the first comparison after `committed`.
+    pub(super) async fn support_for(&self, leader: NodeId, committed: u64) -> Support {
         let (begun, mut retry) = (Instant::now(), Retry::within(PATIENCE / 6));
         let newest = loop {
             let answers = self.checksums(vec![leader], ReplicaRequest::NewestChecksum).await;
             match answers.into_iter().find_map(|(_, digest)| digest) {
                 Some(digest) if digest.index() > committed => break digest,
                 _ if self.replica.handle.status().leader == Some(leader) && retry.pause().await => {}
-                _ => return true,
+                _ => return Support::Disputed,
             }
         };
         // A voter that takes much longer than the leader is down or stalled, and has no say.
@@ -154,10 +162,10 @@ impl Supervised {
             let agreeing = [vec![leader], those(true)].concat();
             if is_majority(agreeing.len(), voters.len()) && self.are_independent(agreeing).await == Some(true)
             {
-                return false;
+                return Support::Confirmed;
             }
             if answers.len() == others.len() || !retry.pause().await {
-                return !those(false).is_empty();
+                return if those(false).is_empty() { Support::Unknown } else { Support::Disputed };
             }
         }
     }

@@ -13,6 +13,7 @@ use synod_service::internal::last_command;
 use synod_transport::ids::LogIndex;
 use tokio::time::sleep;
 
+use super::comparison::Support;
 use super::{LONGEST_PAUSE, Supervised};
 use crate::base::message::backup::Chunk;
 use crate::base::metrics::REBUILDS;
@@ -22,6 +23,7 @@ use crate::replica::metrics::labels;
 use crate::services::admin::AdminError;
 use crate::services::backup::transfer::Transfer;
 use crate::storage::outvoted::Outvoted;
+use crate::storage::sources::Source;
 
 /// Why an attempt has failed.
 #[derive(Debug, thiserror::Error)]
@@ -96,10 +98,13 @@ impl Supervised {
         let leader = self.siblings.get(id).ok_or(Failure::NoLeader)?;
         let committed = handle.status().commit_index.get().max(through);
         // An idle group needs a further entry. A leader of an earlier release can't add one, but may get a command.
-        match self.begin_comparison().await {
-            Response::Done(_) if self.is_disputed(id, committed).await => return Err(Failure::Disputed),
-            Response::Done(_) | Response::Unsupported(_) => {}
+        let support = match self.begin_comparison().await {
+            Response::Done(_) => self.support_for(id, committed).await,
+            Response::Unsupported(_) => Support::Unknown,
             response => return Err(Failure::NoEntry(response)),
+        };
+        if support == Support::Disputed {
+            return Err(Failure::Disputed);
         }
         let mut transfer = Transfer::begin(Arc::new(leader), false, self.tick() * 4).await?;
         let (mut start, mut checksum) = (BytesMut::new(), None);
@@ -109,6 +114,11 @@ impl Supervised {
             checksum = chunk.checksum;
         }
         let index = last_command(&start).filter(|last| *last > through).ok_or(Failure::NotNewer)?;
+        let sources = &self.supervisor.node.changes.sources;
+        match support {
+            Support::Confirmed => sources.confirm(self.seat(), index),
+            _ => sources.set(self.seat(), Source { member: id.get(), index }),
+        }
         let mut part = Part { index: LogIndex::new(index), offset: 0, bytes: start.freeze(), checksum };
         let mut retry = Retry::within(self.tick() * 4);
         while handle.status().commit_index < part.index && retry.pause().await {}
