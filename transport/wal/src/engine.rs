@@ -302,9 +302,12 @@ impl Gathering for Shared {
         let Commit { device, mut record, place, keep_from, .. } = group;
         self.handles.entry(place.segment).or_insert_with(|| Arc::clone(&device.handle));
         while let Some(oldest) = self.handles.first_entry().filter(|it| *it.key() < keep_from) {
-            let file = DeletedFile(oldest.remove());
-            if let Some(deleted) = &mut self.deleted {
-                deleted.push(file);
+            let (segment, file) = oldest.remove_entry();
+            // The log's owner may still be copying a damaged segment.
+            if let Some(deleted) =
+                self.deleted.as_mut().filter(|_| !self.extents.damaged.contains_key(&segment))
+            {
+                deleted.push(DeletedFile(file));
             }
         }
         self.extents.live.insert(place.segment, Extent { head: device.head, end: device.offset });

@@ -14,7 +14,7 @@ const STEP_BYTES: u64 = 1 << 20;
 pub(crate) struct DeletedFile(pub(crate) Arc<dyn Handle>);
 
 impl DeletedFile {
-    /// Frees the end of the file, and returns whether another step is of any use. A file that a reader or the scrubber still has stays whole.
+    /// Frees the end of the file, and returns whether another step is of any use. The file stays whole while a reader shares this handle.
     pub(crate) fn step(&mut self) -> bool {
         Arc::get_mut(&mut self.0).is_some_and(|file| file.shorten_if_deleted(STEP_BYTES))
     }

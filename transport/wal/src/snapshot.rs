@@ -92,7 +92,12 @@ impl FileSnapshotStore {
         let path = path.as_ref();
         let file = open_if_exists(&ReadOnlyFiles, path)
             .map_err(WalError::io(format!("opening {}", path.display())))?;
-        file.map(|file| Ok(verify(path, file)?.meta)).transpose()
+        let Some(file) = file else { return Ok(None) };
+        match verify(path, Arc::clone(&file)) {
+            // A running store has replaced the snapshot meanwhile, and is freeing this one.
+            Err(WalError::Corrupt(_)) if file.is_deleted(path).is_ok_and(|it| it) => Self::inspect_file(path),
+            verified => Ok(Some(verified?.meta)),
+        }
     }
 
     pub(crate) fn open_on(files: Arc<dyn Files>, dir: &Path, limit: u64) -> Result<Self, WalError> {
