@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use futures_util::future::join_all;
 use synod::process::Signals;
-use synod::{Config, NodeBuilder, Tls};
+use synod::{Config, NodeBuilder, NodeOptions, Tls};
 use synod_etcd::internal::Monitoring;
 use synod_etcd::{Etcd, Options, Server};
 use tokio::net::TcpSocket;
@@ -17,6 +17,9 @@ use crate::joining;
 use crate::url::Url;
 
 const PEER_ADDRESS: &str = "127.0.0.1:2380";
+/// With a `--snapshot-count` below this, the count applies only to states of up to `SMALL_STATE_BYTES`.
+const LOW_SNAPSHOT_COUNT: u64 = 100_000;
+const SMALL_STATE_BYTES: u64 = 4 << 20;
 
 type Ports = Vec<(TcpSocket, Option<Tls>)>;
 
@@ -123,8 +126,9 @@ fn builder(flags: &Flags, config: &Config, options: &mut Options) -> anyhow::Res
         options.no_leader_timeout = consensus.election_timeout * 3;
         options.request_timeout = consensus.election_timeout * 2 + Duration::from_secs(5);
         node.driver.max_frame_bytes = node.driver.max_frame_bytes.max(options.frame_bytes());
-        node.driver.snapshot_after_commands =
-            flags.snapshot_count.unwrap_or(node.driver.snapshot_after_commands);
+        if let Some(count) = flags.snapshot_count {
+            set_snapshot_count(node, count);
+        }
         node.max_snapshot_bytes = node.max_snapshot_bytes.max(options.quota_bytes.saturating_mul(2));
         has_tls = node.tls.is_some();
     });
@@ -142,6 +146,15 @@ fn builder(flags: &Flags, config: &Config, options: &mut Options) -> anyhow::Res
         }
     }
     Ok(builder)
+}
+
+/// A snapshot of etcd copies no keys, so kubeadm asks for one every 10,000 commands. Ours writes the whole state. Above `snapshot_after_bytes`, the
+/// driver lets the interval grow with the state.
+fn set_snapshot_count(NodeOptions { driver, .. }: &mut NodeOptions, count: u64) {
+    driver.snapshot_after_commands = count;
+    if count < LOW_SNAPSHOT_COUNT {
+        driver.snapshot_after_bytes = driver.snapshot_after_bytes.min(SMALL_STATE_BYTES);
+    }
 }
 
 /// Binds the ports for clients and for metrics early, so that a mistake shows at once. The former
@@ -177,4 +190,21 @@ fn bind(flags: &Flags, config: &Config, signals: &Signals) -> anyhow::Result<[Po
     };
     let for_clients = [&flags.listen_client_urls[..], &flags.listen_client_http_urls].concat();
     Ok([bind_all(&for_clients, false)?, bind_all(&flags.listen_metrics_urls, true)?])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_low_snapshot_count_applies_only_to_a_small_state() {
+        for (count, bytes) in [(10_000, 4 << 20), (100_000, 64 << 20)] {
+            let mut node = NodeOptions::new(([127, 0, 0, 1], 1).into());
+            set_snapshot_count(&mut node, count);
+            assert_eq!(
+                (node.driver.snapshot_after_commands, node.driver.snapshot_after_bytes),
+                (count, bytes)
+            );
+        }
+    }
 }
