@@ -152,8 +152,10 @@ impl Args {
         command.args(["--only", &case.row_name(Contender::Remote)]);
         command.args([format!("--keys={}", self.keys), format!("--rate={}", self.rate)]);
         command.args(self.effort.quick.then_some("--quick")).args(self.effort.long.then_some("--long"));
-        let figures =
-            parse(&synod_kit::output(&mut command)?)?.into_iter().filter(|it| it.bench == case.name);
+        let figures = match synod_kit::output(&mut command) {
+            Err(error) if error.to_string().contains("no row has such a name") => return Ok(Vec::new()),
+            output => parse(&output?)?.into_iter().filter(|it| it.bench == case.name),
+        };
         Ok(figures.map(|it| Figure { implementation: "the other commit".to_owned(), ..it }).collect())
     }
 
