@@ -100,8 +100,17 @@ impl Sums {
     }
 
     async fn await_sum(&self, at: usize, sum: u64) {
-        let client = self.client(at).await;
-        Wait::DEFAULT.until_async(async || client.query_stale(&0).await == Ok(sum)).await;
+        let has_sum = async || {
+            // Before the host's replica runs, a client would be redirected, and stay with another one.
+            self.nodes[at].check_ready().await.map_err(std::io::Error::other)?;
+            let found = self.client(at).await.query_stale(&0).await?;
+            let other = || {
+                std::io::Error::other(format!("host {at} has {found} instead of {sum} in {:?}", self.group))
+            };
+            Ok((found == sum).then_some(()).ok_or_else(other)?)
+        };
+        let outcome = Wait::DEFAULT.eventually_async("a sum", has_sum).await;
+        assert!(outcome.is_ok(), "{outcome:?}; the leader's host is the first of {:?}", self.roles().await);
     }
 
     /// Each comparison is an entry of the default group, which is otherwise idle. The other group has a round for every second one.
@@ -164,12 +173,8 @@ async fn a_leader_that_differs_from_the_majority_is_rebuilt_and_so_is_its_snapsh
                 .count()
         };
         for _ in 0..2 {
-            let (node, own) = (&sums.nodes[wrong], sums.client(wrong).await);
-            let is_rebuilt = async || {
-                let is_right = node.check_ready().await.is_ok() && own.query_stale(&0).await == Ok(1);
-                is_right && incidents(&sums.hosts, wrong) > 0 && rebuilds() > 0
-            };
-            Wait::DEFAULT.until_async(is_rebuilt).await;
+            Wait::DEFAULT.until_async(async || incidents(&sums.hosts, wrong) > 0 && rebuilds() > 0).await;
+            sums.await_sum(wrong, 1).await;
             sums.restart(wrong).await;
         }
         assert_eq!((sums.incidents(), rebuilds()), (1, 1));
