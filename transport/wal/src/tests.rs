@@ -10,6 +10,7 @@ mod disk;
 mod opening;
 #[allow(clippy::cast_possible_truncation)] // small random numbers
 mod plain;
+mod reclaim;
 mod running;
 mod shared;
 mod shared_checks;
