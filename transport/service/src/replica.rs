@@ -311,16 +311,19 @@ impl<A: App> Replica<A> {
                 self.adopt(index, settings).map(|()| Reply::Checked)
             }
             Request::Settings(_) => Err(unreadable(index, &"it has the settings of an SQL application")),
-            Request::Switch(version) => {
-                self.format = Format::with_version(version).map_err(|error| unreadable(index, &error))?;
-                if self.stored.is_some() {
-                    self.unsaved.extend(format_note(self.format));
-                    self.last = index;
-                    self.commit_changes()?;
-                }
-                Ok(Reply::Checked)
-            }
+            Request::Switch(version) => self.switch_format(index, version).map(|()| Reply::Checked),
         }
+    }
+
+    /// Encodes everything after this entry in the format with this version.
+    fn switch_format(&mut self, index: u64, version: u8) -> Result<(), StoreError> {
+        self.format = Format::with_version(version).map_err(|error| unreadable(index, &error))?;
+        if self.stored.is_some() {
+            self.unsaved.extend(format_note(self.format));
+            self.last = index;
+            self.commit_changes()?;
+        }
+        Ok(())
     }
 
     /// Applies a stamp, and executes the timer that it fires.
