@@ -14,11 +14,12 @@ use crate::answer::Ask;
 use crate::app::App;
 use crate::cluster::{Cluster, retry};
 use crate::codec::{Format, MARK};
-use crate::connection::{Abandoned, ClientSession, Turn};
+use crate::connection::ClientSession;
 use crate::error::CallError;
 use crate::extension::Fence;
 use crate::query::{self, Freshness, Query};
 use crate::reply::{NoReply, read_outcome};
+use crate::slots::Abandoned;
 use crate::watch::Watch;
 
 /// Sends commands and queries to a replicated [`App`]. It finds the leader and retries, and each command still takes effect only once.
@@ -173,8 +174,8 @@ impl<A: App> Client<A> {
         let _open = self.cluster().enter().map_err(CallError::Unavailable)?;
         let deadline = self.deadline();
         loop {
-            let mut turn = Turn::new(&self.abandoned);
-            if !self.connection.try_turn(&mut turn) {
+            let mut turn = self.connection.try_turn(&self.abandoned);
+            if !turn.is_complete() {
                 self.connection.wait_for_turn(&mut turn, deadline).await?;
             }
             let (format, attempt) = {
@@ -182,7 +183,7 @@ impl<A: App> Client<A> {
                     Some(Format::Cbor) => (Format::Cbor, encode(Format::Cbor, command)?),
                     _ => Box::pin(self.encode(command, fence.is_some(), deadline)).await?,
                 };
-                (format, self.connection.begin(turn.request(fence, format, &command)?, deadline))
+                (format, self.connection.begin(&turn.call(fence, (format, &command), deadline)?))
             };
             let (reply, in_doubt) = attempt.await?;
             if let Some(outcome) = self.connection.finish(&mut turn, &reply, in_doubt)? {

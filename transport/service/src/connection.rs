@@ -20,7 +20,7 @@ use crate::error::CallError;
 use crate::reply::Reply;
 use crate::request::{Call, FIRST_NUMBER, Request};
 use crate::sessions::MAX_SESSIONS;
-use crate::slots::{Reserved, Slot, Slots};
+use crate::slots::{Abandoned, Permit, Slot, Slots};
 
 /// The most commands that a [`Client`](crate::Client) and its clones have in flight. Further callers wait for their turn. More wouldn't make a
 /// cluster faster, because that is four times as many as a node takes in one batch.
@@ -39,7 +39,6 @@ const OPENING_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct ClientSession {
     pub(crate) cluster: Arc<dyn Cluster>,
     pub(crate) slots: Arc<Slots>,
-    in_flight: Semaphore,
     sessions_in_flight: Semaphore,
     /// Held while a session is opened, so that concurrent callers use slots of that session instead of opening their own.
     opening: Mutex<Arc<tokio::sync::Mutex<()>>>,
@@ -47,15 +46,14 @@ pub struct ClientSession {
     postcard_until: AtomicU64,
 }
 
-/// The slot of a command that got no reply. The same client reuses the slot for its next command, which then supersedes the unanswered one.
-pub(crate) type Abandoned = Mutex<Option<Reserved>>;
-
 /// The right to send one command: a session slot, and permits for the limits on commands in flight.
 pub(crate) struct Turn<'a> {
     /// `None` once the command has a reply.
-    reserved: Option<Reserved>,
+    permit: Option<Permit<'a>>,
+    /// Only in format version 2.
+    session_permit: Option<SemaphorePermit<'a>>,
+    session: &'a ClientSession,
     abandoned: &'a Abandoned,
-    permits: [Option<SemaphorePermit<'a>>; 2],
 }
 
 /// A reply, and whether an earlier attempt may have taken effect.
@@ -72,22 +70,17 @@ impl ClientSession {
     pub fn new(cluster: Arc<dyn Cluster>) -> Arc<Self> {
         Arc::new(Self {
             cluster,
-            slots: Arc::default(),
-            in_flight: Semaphore::new(MAX_IN_FLIGHT),
+            slots: Arc::new(Slots::new(MAX_IN_FLIGHT)),
             sessions_in_flight: Semaphore::new(MAX_SESSIONS_IN_FLIGHT),
             opening: Mutex::default(),
             postcard_until: AtomicU64::new(0),
         })
     }
 
-    /// Takes what is available at once, and returns whether that is all.
-    pub(crate) fn try_turn<'a>(&'a self, turn: &mut Turn<'a>) -> bool {
-        turn.permits[0] = turn.permits[0].take().or_else(|| self.in_flight.try_acquire().ok());
-        if turn.permits[0].is_some() {
-            let abandoned = turn.abandoned.lock().unwrap_or_else(PoisonError::into_inner).take();
-            turn.reserved = abandoned.or_else(|| self.slots.reserve());
-        }
-        turn.reserved.is_some() && self.slots.format() != Some(Format::Postcard)
+    /// Takes what is available at once.
+    #[inline]
+    pub(crate) fn try_turn<'a>(&'a self, abandoned: &'a Abandoned) -> Turn<'a> {
+        Turn { permit: self.slots.try_permit(abandoned), session_permit: None, session: self, abandoned }
     }
 
     /// Waits until a command may be sent, and opens a session if necessary.
@@ -102,24 +95,23 @@ impl ClientSession {
     }
 
     async fn find_session<'a>(&'a self, turn: &mut Turn<'a>, deadline: Instant) -> Result<(), CallError> {
-        if turn.permits[0].is_none() {
-            turn.permits[0] = Some(self.acquire(&self.in_flight, deadline).await?);
-            self.try_turn(turn);
+        if turn.permit.is_none() {
+            turn.permit = before(&*self.cluster, deadline, self.slots.permit(turn.abandoned)).await.flatten();
         }
-        if turn.reserved.is_none() && self.slots.format() != Some(Format::Postcard) {
+        let permit = turn.permit.as_mut().ok_or_else(too_many)?;
+        if permit.slot.is_none() && self.slots.format() != Some(Format::Postcard) {
             let _first = self.lock_opening(deadline).await?;
-            turn.reserved = self.slots.reserve();
-            if turn.reserved.is_none() && self.slots.format() != Some(Format::Postcard) {
-                turn.reserved = Some(self.open(deadline).await?);
+            if !permit.reserve() && self.slots.format() != Some(Format::Postcard) {
+                permit.add(self.open(deadline).await?);
             }
         }
         if self.slots.format() == Some(Format::Postcard) {
-            turn.permits[1] = Some(self.acquire(&self.sessions_in_flight, deadline).await?);
+            turn.session_permit = Some(self.limit_sessions(deadline).await?);
         }
-        turn.reserved = turn.reserved.take().or_else(|| self.slots.reserve());
-        if turn.reserved.is_none() {
-            turn.reserved = Some(self.open(deadline).await?);
+        if !permit.reserve() {
+            permit.add(self.open(deadline).await?);
         }
+        permit.in_flight = self.slots.in_flight();
         Ok(())
     }
 
@@ -142,11 +134,11 @@ impl ClientSession {
         }
     }
 
-    /// Lets a [`Turn::request`] join a batch, unless no other command is in flight.
-    pub(crate) fn begin(&self, request: Request<'_>, deadline: Instant) -> Attempt<'_> {
-        let in_flight = MAX_IN_FLIGHT - self.in_flight.available_permits();
-        let call = NewCall { request, deadline, in_flight };
-        let ticket = (in_flight > 1).then(|| self.cluster.join_batch(&call)).flatten();
+    /// Lets a [`Turn::call`] join a batch, unless no other command is in flight.
+    #[inline]
+    pub(crate) fn begin(&self, call: &NewCall<'_>) -> Attempt<'_> {
+        let (ticket, deadline) =
+            ((call.in_flight > 1).then(|| self.cluster.join_batch(call)).flatten(), call.deadline);
         match ticket {
             Some(ticket) => Attempt::InBatch(ticket, self, deadline),
             None => self.call_alone((call.request.encode(), None), deadline),
@@ -167,11 +159,11 @@ impl ClientSession {
         in_doubt: bool,
     ) -> Result<Option<&'r [u8]>, CallError> {
         let reply = self.read_reply(reply)?;
-        let reserved = turn.reserved.take().ok_or_else(no_session)?;
+        let mut permit = turn.permit.take().ok_or_else(no_session)?;
         match reply {
             Reply::Done(outcome) => Ok(Some(outcome)),
             Reply::Expired => {
-                reserved.expire();
+                permit.expire();
                 let forgotten = || CallError::Unknown("the cluster has forgotten this client".to_owned());
                 if in_doubt { Err(forgotten()) } else { Ok(None) }
             }
@@ -209,25 +201,20 @@ impl ClientSession {
         self.postcard_until.store(self.cluster.now().plus(POSTCARD_QUERIES).as_nanos(), Ordering::Relaxed);
     }
 
-    async fn acquire<'a>(
-        &self,
-        limit: &'a Semaphore,
-        deadline: Instant,
-    ) -> Result<SemaphorePermit<'a>, CallError> {
+    async fn limit_sessions(&self, deadline: Instant) -> Result<SemaphorePermit<'_>, CallError> {
         // This fast path is fair, because the semaphore gives a free permit to a waiting caller first.
-        if let Ok(permit) = limit.try_acquire() {
+        if let Ok(permit) = self.sessions_in_flight.try_acquire() {
             return Ok(permit);
         }
-        let permit = before(&*self.cluster, deadline, limit.acquire()).await.and_then(Result::ok);
-        permit.ok_or_else(|| {
-            CallError::Unavailable("earlier commands of this client are still in flight".to_owned())
-        })
+        let permit = before(&*self.cluster, deadline, self.sessions_in_flight.acquire()).await;
+        permit.and_then(Result::ok).ok_or_else(too_many)
     }
 
-    async fn open(&self, deadline: Instant) -> Result<Reserved, CallError> {
+    /// Returns the id of a new session.
+    async fn open(&self, deadline: Instant) -> Result<u64, CallError> {
         let opened = retry(&*self.cluster, &Ask::Call(Request::Open.encode()), deadline).await;
         match opened.and_then(|(reply, _)| self.read_reply(&reply).map(|it| it.map(drop))) {
-            Ok(Reply::Opened(session)) => Ok(self.slots.add(session)),
+            Ok(Reply::Opened(session)) => Ok(session),
             Ok(_) => Err(CallError::Reply),
             // The session may have been opened, but an unused one does no harm. The command itself wasn't sent, so its outcome is known.
             Err(CallError::Unknown(why)) => Err(CallError::Unavailable(why)),
@@ -260,42 +247,50 @@ impl Future for Attempt<'_> {
     }
 }
 
-impl<'t> Turn<'t> {
-    /// A turn that has nothing yet.
+impl Turn<'_> {
+    /// Whether it has everything. Otherwise, [wait](ClientSession::wait_for_turn) for the rest.
     #[inline]
-    pub(crate) fn new(abandoned: &'t Abandoned) -> Self {
-        Self { reserved: None, abandoned, permits: [None, None] }
+    pub(crate) fn is_complete(&self) -> bool {
+        self.permit.as_ref().is_some_and(|it| it.slot.is_some())
+            && self.session.slots.format() != Some(Format::Postcard)
     }
 
     /// Gives a command the slot's next sequence number. A retry reuses the number, and a later command gets a higher one even if this
     /// one was abandoned.
     #[inline]
-    pub(crate) fn request<'a>(
+    pub(crate) fn call<'a>(
         &mut self,
         fence: Option<&'a [u8]>,
-        format: Format,
-        command: &'a [u8],
-    ) -> Result<Request<'a>, CallError> {
-        let reserved = &mut self.reserved.as_mut().ok_or_else(no_session)?.slot;
+        (format, command): (Format, &'a [u8]),
+        deadline: Instant,
+    ) -> Result<NewCall<'a>, CallError> {
+        let Some(Permit { slot: Some(reserved), in_flight, .. }) = &mut self.permit else {
+            return Err(no_session());
+        };
         reserved.number = FIRST_NUMBER.max(reserved.number + 1);
         let Slot { session: client, slot, number } = *reserved;
-        Ok(Request::Call(Call { client, slot, number, fence, format, command }))
+        let request = Request::Call(Call { client, slot, number, fence, format, command });
+        Ok(NewCall { request, deadline, in_flight: *in_flight })
     }
 }
 
 impl fmt::Debug for ClientSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let in_flight = MAX_IN_FLIGHT - self.in_flight.available_permits();
-        f.debug_struct("ClientSession").field("in_flight", &in_flight).finish_non_exhaustive()
+        f.debug_struct("ClientSession").field("in_flight", &self.slots.in_flight()).finish_non_exhaustive()
     }
 }
 
 impl Drop for Turn<'_> {
+    #[inline]
     fn drop(&mut self) {
-        if self.reserved.is_some() {
-            *self.abandoned.lock().unwrap_or_else(PoisonError::into_inner) = self.reserved.take();
+        if let Some(slot) = self.permit.as_mut().and_then(|it| it.slot.take()) {
+            self.abandoned.keep(slot, &self.session.slots);
         }
     }
+}
+
+fn too_many() -> CallError {
+    CallError::Unavailable("earlier commands of this client are still in flight".to_owned())
 }
 
 fn no_session() -> CallError {
