@@ -8,7 +8,9 @@
 //! Each call has a slot in a table, so it allocates nothing. The driver takes and answers a whole batch under one lock. It takes only what
 //! fits into its window, so a queued proposal is a caller that waits. If that caller goes, its command is dropped at once.
 //!
-//! Waking, and dropping a waker or a command, can run foreign code that uses this queue. So none of that happens under the lock.
+//! The proposals of a batch share a further slot, which has their caller's waker. Their outcomes gather there, and their own slots are free at once.
+//!
+//! Waking, and dropping a waker or a caller's command, can run foreign code that uses this queue. So none of that happens under the lock.
 
 use core::mem::{replace, take};
 use core::pin::Pin;
@@ -63,9 +65,12 @@ pub(crate) struct Call<'a> {
 /// Proposals of one caller, each with its number. Dropping this withdraws those that are still queued.
 pub struct Calls {
     table: Arc<Mutex<Table>>,
-    /// The number and the slot of each proposal without an outcome.
-    open: Vec<(usize, usize)>,
-    rejected: Vec<(usize, ProposeError)>,
+    /// The slot of the [`Inbox`].
+    inbox: usize,
+    /// The number and the slot of each proposal. A slot may belong to another one by now.
+    proposals: Vec<(usize, usize)>,
+    /// How many have neither returned their outcome nor been withdrawn.
+    open: usize,
 }
 
 #[derive(Default)]
@@ -89,10 +94,22 @@ struct Table {
 enum Slot {
     #[default]
     Free,
-    Queued(Waker, Bytes),
-    Taken(Waker),
+    Queued(Caller, Bytes),
+    Taken(Caller),
     Answered(Outcome),
     Abandoned,
+    Inbox(Inbox),
+}
+
+enum Caller {
+    Task(Waker),
+    Batch { inbox: usize, number: usize },
+}
+
+/// The outcomes of a batch that its caller hasn't taken.
+struct Inbox {
+    caller: Option<Waker>,
+    outcomes: Vec<(usize, Outcome)>,
 }
 
 pub(crate) fn queue() -> (Sender, Receiver) {
@@ -107,20 +124,24 @@ impl Sender {
 
     /// Queues copies of the commands under one lock, except for those that are longer than `limit`.
     pub(crate) fn propose_all(&self, commands: &[(usize, impl AsRef<[u8]>)], limit: usize) -> Calls {
-        let (mut open, mut rejected) = (Vec::with_capacity(commands.len()), Vec::new());
+        let (mut proposals, outcomes) =
+            (Vec::with_capacity(commands.len()), Vec::with_capacity(commands.len()));
         let mut table = lock(&self.0);
-        for (number, command) in commands {
-            match command.as_ref().len() {
-                len if len > limit => rejected.push((*number, ProposeError::TooLarge { len, limit })),
-                _ if table.is_closed => rejected.push((*number, ProposeError::Stopped)),
+        let inbox = table.insert(Slot::Inbox(Inbox { caller: None, outcomes }));
+        for &(number, ref command) in commands {
+            let error = match command.as_ref().len() {
+                len if len > limit => ProposeError::TooLarge { len, limit },
+                _ if table.is_closed => ProposeError::Stopped,
                 _ => {
                     let command = table.copy(command.as_ref());
-                    open.push((*number, table.enqueue(Waker::noop().clone(), command)));
+                    proposals.push((number, table.enqueue(Caller::Batch { inbox, number }, command)));
+                    continue;
                 }
-            }
+            };
+            table.deliver(inbox, number, Err(error));
         }
         wake_driver(table);
-        Calls { table: Arc::clone(&self.0), open, rejected }
+        Calls { table: Arc::clone(&self.0), inbox, proposals, open: commands.len() }
     }
 }
 
@@ -162,12 +183,8 @@ impl Receiver {
             return;
         }
         let mut table = lock(&self.table);
-        for (Ticket { slot: at, .. }, outcome) in answers.drain(..) {
-            let Some(slot) = table.slots.get_mut(at) else { continue };
-            match replace(slot, Slot::Answered(outcome)) {
-                Slot::Abandoned => self.replaced.push(table.release(at)),
-                taken => self.replaced.push(taken),
-            }
+        for (Ticket { slot, .. }, outcome) in answers.drain(..) {
+            table.answer(slot, outcome, &mut self.replaced);
         }
         drop(table);
         self.wake_replaced();
@@ -191,8 +208,11 @@ impl Receiver {
     fn fail(&mut self, is_lost: fn(&Slot) -> bool, error: &ProposeError) {
         let mut table = lock(&self.table);
         table.is_closed = true;
-        let lost = table.slots.iter_mut().filter(|slot| is_lost(slot));
-        self.replaced.extend(lost.map(|slot| replace(slot, Slot::Answered(Err(error.clone())))));
+        for at in 0..table.slots.len() {
+            if table.slots.get(at).is_some_and(is_lost) {
+                table.answer(at, Err(error.clone()), &mut self.replaced);
+            }
+        }
         (table.queued, table.withdrawn) = (VecDeque::new(), 0);
         let driver = table.driver.take();
         drop(table);
@@ -200,16 +220,12 @@ impl Receiver {
         self.wake_replaced();
     }
 
-    /// The proposals of a batch share their waker, which is woken once.
     fn wake_replaced(&mut self) {
-        let mut last: Option<Waker> = None;
         for slot in self.replaced.drain(..) {
-            let (Slot::Queued(caller, _) | Slot::Taken(caller)) = slot else { continue };
-            if !last.as_ref().is_some_and(|it| it.will_wake(&caller)) {
-                last.replace(caller).into_iter().for_each(Waker::wake);
+            if let Slot::Queued(Caller::Task(caller), _) | Slot::Taken(Caller::Task(caller)) = slot {
+                caller.wake();
             }
         }
-        last.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -230,7 +246,7 @@ impl Call<'_> {
             return Poll::Ready(Err(ProposeError::Stopped));
         }
         let kept = if command.len() < COPY_BELOW { table.copy(&command) } else { take(&mut command) };
-        self.slot = Some(table.enqueue(caller, kept));
+        self.slot = Some(table.enqueue(Caller::Task(caller), kept));
         wake_driver(table);
         Poll::Pending
     }
@@ -245,7 +261,9 @@ impl Future for Call<'_> {
         }
         let Some(at) = self.slot else { return Poll::Ready(Err(ProposeError::Unknown)) };
         let mut table = lock(self.table);
-        if let Some(Slot::Queued(caller, _) | Slot::Taken(caller)) = table.slots.get_mut(at) {
+        if let Some(Slot::Queued(Caller::Task(caller), _) | Slot::Taken(Caller::Task(caller))) =
+            table.slots.get_mut(at)
+        {
             let earlier = (!caller.will_wake(cx.waker())).then(|| replace(caller, cx.waker().clone()));
             drop(table);
             drop(earlier);
@@ -266,61 +284,97 @@ impl Drop for Call<'_> {
 }
 
 impl Calls {
-    /// Gives up one proposal, which then gets no outcome.
+    /// Gives up one proposal, unless its outcome is known already.
     pub fn withdraw(&mut self, number: usize) {
-        if let Some(found) = self.open.iter().position(|it| it.0 == number) {
-            let left = lock(&self.table).abandon(self.open.remove(found).1);
-            drop(left);
+        if let Some(&proposal) = self.proposals.iter().find(|it| it.0 == number) {
+            self.open -= usize::from(lock(&self.table).withdraw(self.inbox, proposal));
         }
     }
 
     /// Returns the outcomes that have become known, or `None` after the last one.
     pub fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<Vec<(usize, Outcome)>>> {
-        let mut outcomes =
-            Vec::from_iter(self.rejected.drain(..).map(|(number, error)| (number, Err(error))));
-        let (mut earlier, count) = (Vec::new(), self.open.len());
-        let mut table = lock(&self.table);
-        self.open.retain(|&(number, at)| {
-            if let Some(Slot::Queued(caller, _) | Slot::Taken(caller)) = table.slots.get_mut(at) {
-                if !caller.will_wake(cx.waker()) {
-                    earlier.reserve(count - earlier.len());
-                    earlier.push(replace(caller, cx.waker().clone()));
-                }
-                return true;
-            }
-            outcomes.reserve(count.saturating_sub(outcomes.len()));
-            outcomes.push((number, table.take_outcome(at)));
-            false
-        });
-        drop(table);
-        match (outcomes.is_empty(), self.open.is_empty()) {
-            (false, _) => Poll::Ready(Some(outcomes)),
-            (true, true) => Poll::Ready(None),
-            (true, false) => Poll::Pending,
+        if self.open == 0 {
+            return Poll::Ready(None);
         }
+        let caller = cx.waker().clone();
+        let mut table = lock(&self.table);
+        let Some(Slot::Inbox(inbox)) = table.slots.get_mut(self.inbox) else { return Poll::Ready(None) };
+        if inbox.outcomes.is_empty() {
+            let _earlier = inbox.caller.replace(caller);
+            drop(table);
+            return Poll::Pending;
+        }
+        self.open = self.open.saturating_sub(inbox.outcomes.len());
+        Poll::Ready(Some(replace(&mut inbox.outcomes, Vec::with_capacity(self.open))))
     }
 }
 
 impl Drop for Calls {
     fn drop(&mut self) {
-        for (_, at) in self.open.drain(..).filter(|_| !is_over()) {
-            let left = lock(&self.table).abandon(at);
-            drop(left);
+        if is_over() {
+            return;
         }
+        let mut table = lock(&self.table);
+        if self.open > 0 {
+            self.proposals.iter().for_each(|proposal| _ = table.withdraw(self.inbox, *proposal));
+        }
+        let _inbox = table.release(self.inbox);
+        drop(table);
     }
 }
 
 impl Table {
-    /// Returns the proposal's slot.
     #[inline]
-    fn enqueue(&mut self, caller: Waker, command: Bytes) -> usize {
-        let (slot, at) = (Slot::Queued(caller, command), self.free.pop().unwrap_or(self.slots.len()));
+    fn insert(&mut self, slot: Slot) -> usize {
+        let at = self.free.pop().unwrap_or(self.slots.len());
         match self.slots.get_mut(at) {
             Some(free) => *free = slot,
             None => self.slots.push(slot),
         }
+        at
+    }
+
+    /// Returns the proposal's slot.
+    #[inline]
+    fn enqueue(&mut self, caller: Caller, command: Bytes) -> usize {
+        let at = self.insert(Slot::Queued(caller, command));
         self.queued.push_back(at);
         at
+    }
+
+    /// Adds to `replaced` what must be woken or dropped without the lock.
+    #[inline]
+    fn answer(&mut self, at: usize, outcome: Outcome, replaced: &mut Vec<Slot>) {
+        let Some(slot) = self.slots.get_mut(at) else { return };
+        let Some((inbox, number)) = slot.in_batch() else {
+            let earlier = replace(slot, Slot::Answered(outcome));
+            return replaced.push(if matches!(earlier, Slot::Abandoned) {
+                self.release(at)
+            } else {
+                earlier
+            });
+        };
+        self.release(at);
+        if let Some(caller) = self.deliver(inbox, number, outcome) {
+            replaced.push(Slot::Taken(Caller::Task(caller)));
+        }
+    }
+
+    /// Returns the waker of the batch's caller, unless that has been woken already.
+    #[inline]
+    fn deliver(&mut self, inbox: usize, number: usize, outcome: Outcome) -> Option<Waker> {
+        let Some(Slot::Inbox(Inbox { caller, outcomes })) = self.slots.get_mut(inbox) else { return None };
+        outcomes.push((number, outcome));
+        caller.take()
+    }
+
+    /// Abandons a proposal of a batch, and returns whether it had no outcome. Its command is our own copy, so it can be dropped under the lock.
+    fn withdraw(&mut self, inbox: usize, (number, at): (usize, usize)) -> bool {
+        let is_open = self.slots.get(at).and_then(Slot::in_batch) == Some((inbox, number));
+        if is_open {
+            self.abandon(at);
+        }
+        is_open
     }
 
     #[inline]
@@ -372,6 +426,15 @@ impl Table {
             }
         }
         held
+    }
+}
+
+impl Slot {
+    /// The inbox and the number of a batch's proposal that has no outcome.
+    #[inline]
+    fn in_batch(&self) -> Option<(usize, usize)> {
+        let (Self::Queued(caller, _) | Self::Taken(caller)) = self else { return None };
+        if let Caller::Batch { inbox, number } = *caller { Some((inbox, number)) } else { None }
     }
 }
 

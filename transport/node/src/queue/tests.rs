@@ -146,7 +146,7 @@ fn each_proposal_of_a_batch_has_its_own_outcome() {
     receiver.answer(&mut answers);
     expect(Some(vec![(1, Ok("a".into()))]));
     drop(receiver);
-    expect(Some(vec![(5, Err(ProposeError::Unknown)), (7, Err(ProposeError::Stopped))]));
+    expect(Some(vec![(7, Err(ProposeError::Stopped)), (5, Err(ProposeError::Unknown))]));
     expect(None);
 }
 
@@ -160,5 +160,25 @@ fn a_batch_withdraws_one_queued_proposal_or_all() {
     drop(calls);
     receiver.answer(&mut answers);
     assert!(echoes(&mut receiver, 3).is_empty());
-    assert_eq!(lock(&sender.0).free.len(), 3);
+    let table = lock(&sender.0);
+    assert_eq!(table.free.len(), table.slots.len(), "no slot has leaked");
+}
+
+#[test]
+fn a_batch_leaves_a_slot_alone_that_another_caller_has_taken_over() {
+    let ((sender, mut receiver), cx) = (queue(), Context::from_waker(Waker::noop()));
+    let mut first = sender.propose_all(&[(0, "a"), (1, "b")], 3);
+    let mut answers = echoes(&mut receiver, 1);
+    receiver.answer(&mut answers);
+    let mut lone = sender.propose("c".into());
+    assert!(poll(&mut lone).is_pending());
+    assert_eq!(lone.slot, Some(first.proposals[0].1));
+    first.withdraw(0);
+    assert_eq!(first.poll_next(&cx), Poll::Ready(Some(vec![(0, Ok("a".into()))])));
+    assert!(first.poll_next(&cx).is_pending());
+    drop(first);
+    let mut answers = echoes(&mut receiver, 3);
+    assert_eq!(answers.len(), 1);
+    receiver.answer(&mut answers);
+    assert_eq!(poll(&mut lone), Poll::Ready(Ok("c".into())));
 }
