@@ -19,7 +19,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
-use synod_service::internal::{Batch, Batcher, ClientSession as Session, NewCall, Ticket, Withdrawals};
+use synod_service::internal::{
+    Batch, Batcher, ClientSession as Session, NewCall, Requests, Ticket, Withdrawals,
+};
 use synod_service::{Answer, Ask, Cluster, WatchError};
 use synod_tcp::Role;
 use synod_transport::time::Instant;
@@ -195,9 +197,8 @@ impl Cluster for Application {
 async fn send_batch(batch: Batch, rpc: Arc<dyn Rpc>, origin: tokio::time::Instant) {
     // A call that is redirected finds the leader alone.
     let convert = |(at, it): (usize, Response)| (at, it.target().is_none().then(|| answer(it)));
-    let send = |requests: &[Bytes], withdrawals: &Withdrawals| {
-        let responses =
-            rpc.call_all(Calls { requests, withdrawals: Some(withdrawals), ..Calls::default() })?;
+    let send = |requests: &Requests, withdrawals: &Withdrawals| {
+        let responses = rpc.call_all(Calls { withdrawals: Some(withdrawals), ..Calls::new(requests) })?;
         Some(responses.map(move |some| some.into_iter().map(convert).collect()).boxed())
     };
     let sleep_until =

@@ -3,11 +3,10 @@
 use std::borrow::Cow;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
 use synod_node::internal::{self, propose_all};
 use synod_service::internal::Withdrawals;
 
-use super::requests::{Serve, owned};
+use super::requests::{Serve, owned_by};
 use crate::net::rpc::{Answered, Calls, Response};
 
 pub(crate) struct ProposedBatch {
@@ -21,13 +20,13 @@ impl ProposedBatch {
     pub(crate) fn new(
         replica: &impl Serve,
         calls: Calls<'_>,
-        check: impl Fn(&Bytes) -> Result<(), Response>,
+        check: impl Fn(&[u8]) -> Result<(), Response>,
     ) -> Self {
         let (mut accepted, mut refused) = (Vec::with_capacity(calls.requests.len()), Vec::new());
         for (at, request) in calls.requests.iter().enumerate() {
             let checked = check(request).and_then(|()| match calls.owner {
-                None => Ok(Cow::Borrowed(&**request)),
-                owner => owned(owner, request.clone()).map(|it| Cow::Owned(it.into())),
+                None => Ok(Cow::Borrowed(request)),
+                Some(owner) => owned_by(owner, request).map(|it| Cow::Owned(it.into())),
             });
             match checked {
                 Ok(request) => accepted.push((at, request)),

@@ -212,9 +212,9 @@ pub(crate) struct AppType {
     /// See [`Replica::set_legacy`].
     pub(super) set_legacy: fn(&mut AnyService, Legacy) -> Result<(), StoreError>,
     /// See [`Replica::validate`].
-    pub(crate) validate: fn(&Bytes) -> Result<(), String>,
+    pub(crate) validate: fn(&[u8]) -> Result<(), String>,
     /// Whether a request may use the reserve of a full disk.
-    pub(crate) frees_space: fn(&Bytes) -> bool,
+    pub(crate) frees_space: fn(&[u8]) -> bool,
     /// The application's version and command variants, which the node announces to its peers.
     pub(crate) version: fn() -> AppVersion,
     pub(crate) uses_time: bool,
@@ -230,8 +230,8 @@ impl AppType {
             replica: |service| Some(service.downcast::<Replica<A>>()?),
             claim: |any, owner, awaits_restore| any.replica_mut::<A>()?.claim(owner, awaits_restore),
             set_legacy: |any, legacy| any.replica_mut::<A>().map(|it| it.set_legacy(legacy)),
-            validate: Replica::<A>::validate,
-            frees_space: Replica::<A>::frees_space,
+            validate: synod_service::internal::validate::<A>,
+            frees_space: |request| Replica::<A>::frees_space(&Bytes::copy_from_slice(request)),
             version: || AppVersion { version: A::VERSION, variants: Variants::of::<A::Command>() },
             uses_time: A::USES_TIME,
             files: A::FILES,

@@ -150,7 +150,13 @@ pub(crate) trait Serve: Sync {
 
 /// Marks a request with the name in its client's certificate, if there is one.
 pub(crate) fn owned(owner: Option<&str>, request: Bytes) -> Result<Bytes, Response> {
-    let Some(owner) = owner else { return Ok(request) };
-    owned_request(owner, &request)
+    match owner {
+        Some(owner) => owned_by(owner, &request),
+        None => Ok(request),
+    }
+}
+
+pub(super) fn owned_by(owner: &str, request: &[u8]) -> Result<Bytes, Response> {
+    owned_request(owner, request)
         .ok_or_else(|| Response::Refused("the name in the certificate is too long".to_owned()))
 }

@@ -126,7 +126,7 @@ impl Services {
         self.group.require_leader().map(drop)
     }
 
-    fn check_call(&self, request: &Bytes) -> Result<(), Response> {
+    fn check_call(&self, request: &[u8]) -> Result<(), Response> {
         // Validate before proposing, because a replica that can't read an entry stalls.
         (self.log.app.validate)(request).map_err(Response::Refused)?;
         self.group.space.admit(|| (self.log.app.frees_space)(request))

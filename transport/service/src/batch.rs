@@ -7,6 +7,8 @@
 //! A batch is open until its task runs, so load makes batches and no timer does. The task has the only timer, and sets it to the earliest deadline.
 //! Answers are delivered as they arrive, so no command waits for the outcome of another. A command that needs a retry continues alone.
 
+mod requests;
+
 use core::future::poll_fn;
 use core::mem::{replace, take};
 use core::ops::Range;
@@ -21,6 +23,7 @@ use synod_transport::time::Instant;
 
 use crate::answer::{Answer, NO_ANSWER};
 use crate::request::Request;
+pub use requests::Requests;
 
 /// A batch ends with the command that takes it to one of these limits. Larger ones would save nothing, and leave the processor's cache.
 const MAX_CALLS: usize = 256;
@@ -124,7 +127,7 @@ impl Batch {
     /// Sends the requests, and delivers their answers until no caller waits. If `send` returns `None`, each caller sends its own request.
     pub async fn run<'a>(
         mut self,
-        send: impl FnOnce(&[Bytes], &Withdrawals) -> Option<Answers<'a>>,
+        send: impl FnOnce(&Requests, &Withdrawals) -> Option<Answers<'a>>,
         sleep_until: impl Fn(Instant) -> BoxFuture<'a, ()>,
     ) {
         yield_once().await;
@@ -150,17 +153,18 @@ impl Batch {
     }
 
     /// Returns the requests of the callers that still wait.
-    fn seal(&mut self) -> Vec<Bytes> {
+    fn seal(&mut self) -> Requests {
         let mut state = lock(&self.state);
-        let (buffer, mut requests) = (state.seal().clone(), Vec::with_capacity(state.waiting));
         self.sent.reserve(state.waiting);
-        for (at, place) in state.places.iter_mut().enumerate() {
-            if place.is_waiting() {
-                place.position = Some(self.sent.len());
-                self.sent.push(at);
-                requests.push(buffer.slice(place.request.clone()));
-            }
+        for (at, place) in state.places.iter_mut().enumerate().filter(|(_, it)| it.is_waiting()) {
+            place.position = Some(self.sent.len());
+            self.sent.push(at);
         }
+        let (buffer, mut requests) = (state.seal().clone(), Requests::default());
+        requests.extend(
+            buffer,
+            self.sent.iter().map(|at| state.places.get(*at).map_or(0..0, |it| it.request.clone())),
+        );
         requests
     }
 

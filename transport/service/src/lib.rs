@@ -55,7 +55,7 @@ pub use watch::{Change, Watch};
 /// For the crate `synod` only. It may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::batch::{Answers, Batch, Batcher, NewCall, Ticket, Withdrawals};
+    pub use crate::batch::{Answers, Batch, Batcher, NewCall, Requests, Ticket, Withdrawals};
     pub use crate::cluster::Backoff;
     pub use crate::codec::{Legacy, stream_own};
     pub use crate::compat::{DISK_FULL, read_refusal};
@@ -67,6 +67,7 @@ pub mod internal {
     pub use crate::feed::Feed;
     pub use crate::guard::{guarded_request, is_unmet, take_fence};
     pub use crate::query::{DetachedQuery, Interrupt, is_for_leader};
+    pub use crate::replica::validate;
     pub use crate::reply::extension_reply;
     pub use crate::request::{check_request, extension_request, owned_request, reset_request};
     pub use crate::settings::{Settings, SettingsStep};

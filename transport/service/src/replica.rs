@@ -220,22 +220,7 @@ impl<A: App> Replica<A> {
     /// # Errors
     /// Why the request is refused.
     pub fn validate(request: &Bytes) -> Result<(), String> {
-        let unknown = |cause| format!("this version of the service doesn't know the command: {cause}");
-        match Request::decode(request).map_err(|error| unknown(error.to_string()))? {
-            Request::Open => Ok(()),
-            Request::Call(Call { format, command, .. }) => {
-                let decoded = format.decode::<A::Command>(command, Limits::MESSAGE);
-                decoded.map(drop).map_err(|error| unknown(error.to_string()))
-            }
-            Request::Check(_)
-            | Request::Plain(..)
-            | Request::Switch(_)
-            | Request::Extension(_)
-            | Request::Settings(_)
-            | Request::Reset(_)
-            | Request::Verdict(..)
-            | Request::Stamp(_) => Err("only a node may propose this request".to_owned()),
-        }
+        validate::<A>(request)
     }
 
     /// Whether a client's request may use the reserve of a full disk: it [frees space](App::frees_space), or opens a session.
@@ -481,5 +466,25 @@ impl<A: App> Service for Replica<A> {
 impl<A> Drop for Replica<A> {
     fn drop(&mut self) {
         self.executor.feed.end();
+    }
+}
+
+/// Like [`Replica::validate`], for a request in a batch.
+pub fn validate<A: App>(request: &[u8]) -> Result<(), String> {
+    let unknown = |cause| format!("this version of the service doesn't know the command: {cause}");
+    match Request::decode(request).map_err(|error| unknown(error.to_string()))? {
+        Request::Open => Ok(()),
+        Request::Call(Call { format, command, .. }) => {
+            let decoded = format.decode::<A::Command>(command, Limits::MESSAGE);
+            decoded.map(drop).map_err(|error| unknown(error.to_string()))
+        }
+        Request::Check(_)
+        | Request::Plain(..)
+        | Request::Switch(_)
+        | Request::Extension(_)
+        | Request::Settings(_)
+        | Request::Reset(_)
+        | Request::Verdict(..)
+        | Request::Stamp(_) => Err("only a node may propose this request".to_owned()),
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_core::Stream;
 use futures_core::future::BoxFuture;
-use synod_service::internal::{Answers, Batcher, NewCall, Ticket, Withdrawals};
+use synod_service::internal::{Answers, Batcher, NewCall, Requests, Ticket, Withdrawals};
 use synod_service::{Answer, Ask, CallError, Client, Cluster, Replica};
 use synod_transport::service::Service as _;
 use synod_transport::time::Instant;
@@ -78,8 +78,8 @@ impl Cluster for Link {
 
     fn join_batch(&self, call: &NewCall<'_>) -> Option<Ticket> {
         let ((ticket, new), link, clock) = (self.leader().batcher.join((), call), self.clone(), self.clone());
-        let send = move |requests: &[Bytes], withdrawals: &Withdrawals| -> Option<Answers<'static>> {
-            link.leader().received.extend_from_slice(requests);
+        let send = move |requests: &Requests, withdrawals: &Withdrawals| -> Option<Answers<'static>> {
+            link.leader().received.extend(requests.iter().map(Bytes::copy_from_slice));
             link.leader().withdrawals = Some(withdrawals.clone());
             Some(Box::pin(link))
         };

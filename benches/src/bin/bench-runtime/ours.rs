@@ -11,7 +11,7 @@ use synod_bench_cores::typed::{ByteCount, Command};
 use synod_node::internal::propose_all;
 use synod_node::{Consistency, Handle, NodeError, Options, ProposeError, Service};
 use synod_raft::{Config, Raft};
-use synod_service::internal::{Answers, Batcher, NewCall, Ticket};
+use synod_service::internal::{Answers, Batcher, NewCall, Requests, Ticket, validate};
 use synod_service::{Answer, Ask, Client, Replica};
 use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, NodeId};
@@ -188,8 +188,8 @@ impl synod_service::Cluster for Local {
     }
 }
 
-fn propose_batch(leader: &Handle<Replica<ByteCount>>, requests: &[Bytes]) -> Option<Answers<'static>> {
-    requests.iter().try_for_each(Replica::<ByteCount>::validate).ok()?;
+fn propose_batch(leader: &Handle<Replica<ByteCount>>, requests: &Requests) -> Option<Answers<'static>> {
+    requests.iter().try_for_each(validate::<ByteCount>).ok()?;
     let mut calls = propose_all(leader, &Vec::from_iter(requests.iter().enumerate()));
     let outcomes = stream::poll_fn(move |cx| calls.poll_next(cx));
     Some(outcomes.map(|some| some.into_iter().map(|(at, it)| (at, Some(answer(it)))).collect()).boxed())

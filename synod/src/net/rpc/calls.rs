@@ -1,16 +1,15 @@
 //! Calls that pass through the layers together. On the wire, each is an ordinary request, so every release understands them.
 
-use bytes::Bytes;
 use futures_util::stream::BoxStream;
-use synod_service::internal::Withdrawals;
+use synod_service::internal::{Requests, Withdrawals};
 
 use super::dial::Target;
 use crate::base::message::Response;
 
 /// The calls of one caller to one group.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(crate) struct Calls<'a> {
-    pub(crate) requests: &'a [Bytes],
+    pub(crate) requests: &'a Requests,
     /// `None` for the default group.
     pub(crate) group: Option<u64>,
     /// The name in the client's certificate. Only the node that has checked it sets this.
@@ -19,6 +18,13 @@ pub(crate) struct Calls<'a> {
     pub(crate) via: Option<&'a Target>,
     /// Only a client withdraws calls.
     pub(crate) withdrawals: Option<&'a Withdrawals>,
+}
+
+impl<'a> Calls<'a> {
+    /// Calls to the default group.
+    pub(crate) fn new(requests: &'a Requests) -> Self {
+        Self { requests, group: None, owner: None, via: None, withdrawals: None }
+    }
 }
 
 /// Some responses, each with the position of its request.

@@ -157,7 +157,7 @@ impl Connection {
         }
         let ((caller, mut responses), open) = (mpsc::unbounded_channel(), self.clone());
         let group = calls.group.unwrap_or(DEFAULT_GROUP);
-        let (requests, withdrawals) = (calls.requests.to_vec(), calls.withdrawals.cloned());
+        let (requests, withdrawals) = (calls.requests.clone(), calls.withdrawals.cloned());
         self.requests.try_send(Work::Batch(NewBatch { group, requests, withdrawals, caller })).ok()?;
         Some(Box::pin(futures_util::stream::poll_fn(move |cx| {
             let _open = &open;
@@ -306,7 +306,11 @@ impl Multiplexer {
             Request::InGroup(group, request) => (group, *request),
             request => (DEFAULT_GROUP, request),
         };
-        match self.queue(group, request)? {
+        self.next_id += 1;
+        let queued = self
+            .wire
+            .queue_within(&Frame::Request { id: self.next_id, group, request }, self.max_frame_bytes)?;
+        match self.note_request(queued) {
             Some(refusal) => answer(caller, Ok(refusal)),
             None => drop(self.waiting.insert(self.next_id, caller)),
         }
@@ -319,31 +323,33 @@ impl Multiplexer {
         }
         self.batches.add(self.next_id + 1, requests.len(), caller);
         let withdrawn = withdrawals.map(|it| it.take()).unwrap_or_default();
-        for (at, request) in requests.into_iter().enumerate() {
-            if withdrawn.contains(&at) {
-                self.next_id += 1;
-                self.batches.answer(self.next_id, Response::Refused("the call was withdrawn".to_owned()));
-            } else if let Some(refusal) = self.queue(group, Request::Call(request))? {
+        for (at, request) in requests.iter().enumerate() {
+            self.next_id += 1;
+            let refusal = if withdrawn.contains(&at) {
+                Some(Response::Refused("the call was withdrawn".to_owned()))
+            } else {
+                let queued = self.wire.queue_call((self.next_id, group), request, self.max_frame_bytes)?;
+                self.note_request(queued)
+            };
+            if let Some(refusal) = refusal {
                 self.batches.answer(self.next_id, refusal);
             }
         }
         Ok(())
     }
 
-    /// Queues a request under a new `next_id`, or returns its refusal.
-    fn queue(&mut self, group: u64, request: Request) -> io::Result<Option<Response>> {
-        self.next_id += 1;
-        let frame = Frame::Request { id: self.next_id, group, request };
+    /// Takes the result of queueing a request, and returns its refusal, if any.
+    fn note_request(&mut self, queued: Result<(), usize>) -> Option<Response> {
         // Refuse an oversized request here. The node would close the connection, and all other requests on it would fail.
-        if let Err(len) = self.wire.queue_within(&frame, self.max_frame_bytes)? {
+        if let Err(len) = queued {
             let why = format!("a request of {len} bytes is over the limit of {}", self.max_frame_bytes);
-            return Ok(Some(Response::Refused(why)));
+            return Some(Response::Refused(why));
         }
         if !std::mem::replace(&mut self.expects_input, true) {
             self.quiet_ticks = 0;
         }
         self.idle_ticks = 0;
-        Ok(None)
+        None
     }
 
     /// How many requests have no response.

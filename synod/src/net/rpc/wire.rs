@@ -7,6 +7,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -42,8 +43,12 @@ const ALIVE: u8 = 4;
 /// The position of `Request::Call` and of `Response::Done` in their enums.
 const FIRST_VARIANT: u8 = 0;
 
+/// The length before each frame.
+const PREFIX_BYTES: usize = size_of::<u32>();
 const READ_BYTES: usize = 16 << 10;
 const BURST_BYTES: usize = 64 << 10;
+/// How many calls a busy client sends at once.
+const TYPICAL_BATCH: usize = 256;
 
 /// One frame after the greeting.
 #[derive(PartialEq, Eq, Debug)]
@@ -84,14 +89,6 @@ impl Frame {
             out.put_u64_le(id);
         };
         match self {
-            Self::Request { id, group, request: Request::Call(request) } => {
-                head(REQUEST, *id);
-                append_bytes(out, group, request)?;
-            }
-            Self::Response { id, response: Response::Done(reply) } => {
-                head(RESPONSE, *id);
-                append_bytes(out, &(), reply)?;
-            }
             Self::Request { id, group, request } => {
                 head(REQUEST, *id);
                 postcard::to_io(&(group, request), out.writer()).map_err(io::Error::other)?;
@@ -115,19 +112,7 @@ impl Frame {
 
     /// Like [`decode`](Self::decode), but a call or a short reply shares the frame's buffer. Copy it if it may live for long.
     pub(super) fn decode_shared(mut frame: BytesMut) -> io::Result<Self> {
-        let shortcut = || {
-            let (kind, rest) = frame.split_first()?;
-            let (id, body) = rest.split_first_chunk()?;
-            let (group, body) = match *kind {
-                REQUEST => postcard::take_from_bytes(body).map(|(group, rest)| (Some(group), rest)).ok()?,
-                RESPONSE if body.len() < READ_BYTES => (None, body),
-                _ => return None,
-            };
-            let (len, bytes): (usize, _) =
-                postcard::take_from_bytes(body.strip_prefix(&[FIRST_VARIANT])?).ok()?;
-            (len == bytes.len()).then_some((u64::from_le_bytes(*id), group, len))
-        };
-        let Some((id, group, len)) = shortcut() else { return Self::decode(&frame) };
+        let Some(Plain { id, group, len }) = Plain::of(&frame) else { return Self::decode(&frame) };
         frame.advance(frame.len() - len);
         Ok(match group {
             Some(group) => Self::Request { id, group, request: Request::Call(frame.freeze()) },
@@ -157,14 +142,35 @@ impl Frame {
     }
 }
 
-/// Writes what postcard would for a prefix and a first variant with these bytes, without a call for each byte of the head.
-fn append_bytes(out: &mut BytesMut, prefix: &impl serde::Serialize, bytes: &Bytes) -> io::Result<()> {
-    let mut head = [0; 24];
-    let head =
-        postcard::to_slice(&(prefix, FIRST_VARIANT, bytes.len()), &mut head).map_err(io::Error::other)?;
-    out.extend_from_slice(head);
-    out.extend_from_slice(bytes);
-    Ok(())
+/// The head of a call or of a short reply, whose bytes end the frame.
+struct Plain {
+    id: u64,
+    /// `None` for a reply.
+    group: Option<u64>,
+    len: usize,
+}
+
+impl Plain {
+    #[inline]
+    fn of(frame: &[u8]) -> Option<Self> {
+        let (kind, rest) = frame.split_first()?;
+        let (id, body) = rest.split_first_chunk()?;
+        let (group, body) = match *kind {
+            REQUEST => postcard::take_from_bytes(body).map(|(group, rest)| (Some(group), rest)).ok()?,
+            RESPONSE if body.len() < READ_BYTES => (None, body),
+            _ => return None,
+        };
+        let (len, bytes): (usize, _) =
+            postcard::take_from_bytes(body.strip_prefix(&[FIRST_VARIANT])?).ok()?;
+        (len == bytes.len()).then_some(Self { id: u64::from_le_bytes(*id), group, len })
+    }
+}
+
+/// A call in the buffer that [`Wire::take_calls`] returns.
+pub(super) struct BufferedCall {
+    pub(super) id: u64,
+    pub(super) frame_bytes: usize,
+    pub(super) request: Range<usize>,
 }
 
 /// Sends and receives length-delimited frames at the same time. All frames that are queued leave with one write.
@@ -172,6 +178,10 @@ pub(super) struct Wire {
     input: FramedRead<Box<dyn Stream>, LengthDelimitedCodec>,
     output: BytesMut,
     is_flushed: bool,
+    /// The longest frame to receive.
+    limit: usize,
+    /// Whether the input's buffer begins with a length. Otherwise the codec may have consumed that.
+    is_between_frames: bool,
     /// How many bytes were written, and how many were received in whole frames.
     sent: u64,
     received: u64,
@@ -182,7 +192,15 @@ impl Wire {
     pub(crate) fn new(stream: Box<dyn Stream>, limit: usize) -> Self {
         let codec = LengthDelimitedCodec::builder().little_endian().max_frame_length(limit).new_codec();
         let input = FramedRead::with_capacity(stream, codec, READ_BYTES);
-        Self { input, output: BytesMut::new(), is_flushed: true, sent: 0, received: 0 }
+        Self {
+            input,
+            output: BytesMut::new(),
+            is_flushed: true,
+            limit,
+            is_between_frames: true,
+            sent: 0,
+            received: 0,
+        }
     }
 
     pub(super) fn queue(&mut self, frame: impl AsRef<[u8]>) -> io::Result<()> {
@@ -195,15 +213,66 @@ impl Wire {
 
     /// Queues a frame that is known to be short. An oversized one is an error.
     pub(super) fn queue_frame(&mut self, frame: &Frame) -> io::Result<()> {
-        self.queue_within(frame, MAX_RESPONSE_BYTES)?.map_err(|_| io::Error::other("a frame is too long"))
+        self.queue_within(frame, MAX_RESPONSE_BYTES)?.map_err(|_| too_long())
     }
 
     /// Encodes a frame straight into the output. If it is longer than `limit`, nothing is queued, and the inner error is its length.
     pub(super) fn queue_within(&mut self, frame: &Frame, limit: usize) -> io::Result<Result<(), usize>> {
+        match frame {
+            Frame::Request { id, group, request: Request::Call(request) } => {
+                self.queue_call((*id, *group), request, limit)
+            }
+            Frame::Response { id, response: Response::Done(reply) } => {
+                self.queue_plain((RESPONSE, *id), &(), reply, limit)
+            }
+            frame => self.queue_any(frame, limit),
+        }
+    }
+
+    /// Like [`queue_within`](Self::queue_within), for a call with this id and group.
+    pub(super) fn queue_call(
+        &mut self,
+        (id, group): (u64, u64),
+        request: &[u8],
+        limit: usize,
+    ) -> io::Result<Result<(), usize>> {
+        self.queue_plain((REQUEST, id), &group, request, limit)
+    }
+
+    /// Like [`queue_frame`](Self::queue_frame), for the reply to a call.
+    pub(super) fn queue_reply(&mut self, id: u64, reply: &[u8]) -> io::Result<()> {
+        self.queue_plain((RESPONSE, id), &(), reply, MAX_RESPONSE_BYTES)?.map_err(|_| too_long())
+    }
+
+    /// Writes what postcard would for a prefix and a first variant with these bytes, without a call for each byte.
+    fn queue_plain(
+        &mut self,
+        (kind, id): (u8, u64),
+        prefix: &impl serde::Serialize,
+        bytes: &[u8],
+        limit: usize,
+    ) -> io::Result<Result<(), usize>> {
+        let mut head = [0; 40];
+        let fields = ([0u8; PREFIX_BYTES], kind, id.to_le_bytes(), prefix, FIRST_VARIANT, bytes.len());
+        let head = postcard::to_slice(&fields, &mut head).map_err(io::Error::other)?;
+        let len = head.len() - PREFIX_BYTES + bytes.len();
+        let Some((prefix, len)) =
+            head.first_chunk_mut().zip(u32::try_from(len).ok()).filter(|_| len <= limit)
+        else {
+            return Ok(Err(len));
+        };
+        *prefix = len.to_le_bytes();
+        self.output.extend_from_slice(head);
+        self.output.extend_from_slice(bytes);
+        self.is_flushed = false;
+        Ok(Ok(()))
+    }
+
+    fn queue_any(&mut self, frame: &Frame, limit: usize) -> io::Result<Result<(), usize>> {
         let start = self.output.len();
         self.output.put_u32_le(0);
         let encoded = frame.append_to(&mut self.output);
-        let len = self.output.len() - start - size_of::<u32>();
+        let len = self.output.len() - start - PREFIX_BYTES;
         let prefix = self.output.get_mut(start..).and_then(<[u8]>::first_chunk_mut);
         match prefix.zip(u32::try_from(len).ok()).filter(|_| encoded.is_ok() && len <= limit) {
             Some((prefix, len)) => *prefix = len.to_le_bytes(),
@@ -270,15 +339,63 @@ impl Wire {
     }
 
     pub(super) fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<BytesMut>> {
-        let closed = || io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed");
-        let frame = ready!(self.input.poll_next_unpin(cx)).ok_or_else(closed)??;
-        self.received += frame.len() as u64 + 1;
+        let frame = match self.buffered_frame(0).map(<[u8]>::len) {
+            Some(len) => {
+                self.input.read_buffer_mut().advance(PREFIX_BYTES);
+                self.input.read_buffer_mut().split_to(len)
+            }
+            None => {
+                let closed = || io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed");
+                self.is_between_frames = false;
+                ready!(self.input.poll_next_unpin(cx)).ok_or_else(closed)??
+            }
+        };
+        self.note_received(frame.len(), frame.len());
+        Poll::Ready(Ok(frame))
+    }
+
+    /// Takes the next frames, as far as they are calls to this group, have been read already, and `admit` accepts their lengths. `None` if there is no
+    /// such frame.
+    pub(super) fn take_calls(
+        &mut self,
+        group: u64,
+        mut admit: impl FnMut(usize) -> bool,
+    ) -> Option<(Bytes, Vec<BufferedCall>)> {
+        let (mut calls, mut end) = (Vec::new(), 0);
+        while let Some(frame) = self.buffered_frame(end) {
+            let Some(Plain { id, len, .. }) =
+                Plain::of(frame).filter(|it| it.group == Some(group) && admit(frame.len()))
+            else {
+                break;
+            };
+            if calls.is_empty() {
+                calls.reserve(TYPICAL_BATCH.min(self.input.read_buffer().len() / frame.len()));
+            }
+            end += PREFIX_BYTES + frame.len();
+            calls.push(BufferedCall { id, frame_bytes: frame.len(), request: end - len..end });
+        }
+        let last = calls.last()?.frame_bytes;
+        let buffer = self.input.read_buffer_mut().split_to(end).freeze();
+        self.note_received(end, last);
+        Some((buffer, calls))
+    }
+
+    /// The frame whose length is at this offset of the input's buffer, if it is whole and within the limit.
+    #[inline]
+    fn buffered_frame(&self, offset: usize) -> Option<&[u8]> {
+        let (len, rest) = self.input.read_buffer().get(offset..)?.split_first_chunk()?;
+        let len = usize::try_from(u32::from_le_bytes(*len)).ok()?;
+        rest.get(..len).filter(|_| self.is_between_frames && len <= self.limit)
+    }
+
+    /// Counts the bytes of some frames. The last one has `last` bytes.
+    fn note_received(&mut self, bytes: usize, last: usize) {
+        (self.received, self.is_between_frames) = (self.received + bytes as u64 + 1, true);
         // A full buffer suggests that more frames wait. The codec would make room for only one of them before its next read.
         let input = self.input.read_buffer_mut();
-        if input.len() == input.capacity() && input.len() < frame.len() && frame.len() < READ_BYTES {
+        if input.len() == input.capacity() && input.len() < last && last < READ_BYTES {
             input.reserve(BURST_BYTES);
         }
-        Poll::Ready(Ok(frame))
     }
 
     pub(super) async fn send(&mut self, frame: Vec<u8>) -> io::Result<()> {
@@ -289,6 +406,10 @@ impl Wire {
     pub(super) async fn receive(&mut self) -> io::Result<BytesMut> {
         poll_fn(|cx| self.poll_receive(cx)).await
     }
+}
+
+fn too_long() -> io::Error {
+    io::Error::other("a frame is too long")
 }
 
 /// Turns a timeout into an error.
@@ -310,10 +431,44 @@ mod tests {
             let body = Bytes::from(vec![7; len]);
             for frame in [Frame::Request { id, group, request: Request::Call(body.clone()) }, Frame::Response { id, response: Response::Done(body) }] {
                 let mut bytes = frame.encode().unwrap();
+                let [mut quick, mut plain] = [(); 2].map(|()| Wire::new(Box::new(tokio::io::duplex(1).0), 0));
+                quick.queue_frame(&frame).unwrap();
+                plain.queue(&bytes).unwrap();
+                prop_assert_eq!(quick.output, plain.output);
                 prop_assert_eq!(Frame::decode(&bytes).unwrap(), frame);
                 bytes.get_mut(at).into_iter().for_each(|it| *it = byte);
                 prop_assert_eq!(Frame::decode_shared(bytes[..].into()).ok(), Frame::decode(&bytes).ok());
             }
+        }
+
+        #[test]
+        fn frames_arrive_whole_and_in_order_however_they_are_read(
+            shapes in proptest::collection::vec((0u64..4, 0usize..120), 0..30), piece in 1usize..400, most in 0usize..4,
+        ) {
+            let call = |id, group, request| Frame::Request { id, group, request: Request::Call(request) };
+            let frame = |(id, (group, len)): (u64, &(u64, usize))| match group {
+                3 => Frame::Cancel { id },
+                _ => call(id, group / 2, vec![id.to_le_bytes()[0]; *len].into()),
+            };
+            let (sent, (near, far)) = (Vec::from_iter((0..).zip(&shapes).map(frame)), tokio::io::duplex(piece));
+            let (mut near, mut far) = (Wire::new(Box::new(near), 0), Wire::new(Box::new(far), 128));
+            sent.iter().for_each(|frame| near.queue_frame(frame).unwrap());
+            let (mut received, cx) = (Vec::new(), &mut Context::from_waker(std::task::Waker::noop()));
+            loop {
+                let is_sent = near.poll_send(cx).is_ready();
+                let mut places = 0..most;
+                if let Some((buffer, calls)) = far.take_calls(0, |_| places.next().is_some()) {
+                    prop_assert!(calls.len() <= most);
+                    received.extend(calls.into_iter().map(|it| call(it.id, 0, buffer.slice(it.request))));
+                }
+                match far.poll_receive(cx) {
+                    Poll::Ready(Ok(frame)) => received.push(Frame::decode_shared(frame).unwrap()),
+                    Poll::Pending if !is_sent => {}
+                    _ => break,
+                }
+            }
+            let within_limit = sent.into_iter().take_while(|it| it.encode().unwrap().len() <= 128);
+            prop_assert_eq!(received, Vec::from_iter(within_limit));
         }
 
         #[test]

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::mem::{replace, take};
 
-use bytes::Bytes;
-use synod_service::internal::Withdrawals;
+use synod_service::internal::{Requests, Withdrawals};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::base::message::Response;
@@ -13,7 +12,7 @@ use crate::net::rpc::calls::Answered;
 /// Calls to one group, on their way to the connection's task.
 pub(super) struct NewBatch {
     pub(super) group: u64,
-    pub(super) requests: Vec<Bytes>,
+    pub(super) requests: Requests,
     pub(super) withdrawals: Option<Withdrawals>,
     pub(super) caller: UnboundedSender<Answered>,
 }

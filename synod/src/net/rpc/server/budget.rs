@@ -57,6 +57,13 @@ impl<'a> Share<'a> {
         bytes.load(Relaxed) > limit && self.bytes > limit / connections.load(Relaxed).max(1)
     }
 
+    /// How many bytes the connection can add without becoming [excessive](Self::is_excessive).
+    pub(super) fn room(&self) -> usize {
+        let (Budget { bytes, connections, .. }, limit) = (self.budget, self.budget.limits.queued_bytes);
+        let equal_share = limit / connections.load(Relaxed).max(1);
+        limit.saturating_sub(bytes.load(Relaxed)).max(equal_share.saturating_sub(self.bytes))
+    }
+
     /// Whether the connection may take `more` bytes at once: the node holds at most twice its limit, or `more` fits in an equal share. `more` isn't
     /// added to the node's total, because a single reply can be longer than the limit.
     pub(super) fn has_room_for(&self, more: usize) -> bool {
@@ -135,5 +142,25 @@ impl Activity {
             false => Rank::New,
         };
         Some((rank, since))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_becomes_excessive_with_the_first_byte_beyond_its_room() {
+        let budget = Budget::new(Limits { queued_bytes: 100, ..Limits::default() }, Arc::default());
+        let [mut own, mut other] = [(); 2].map(|()| Share::new(&budget));
+        for (others, expected) in [(0, 90), (30, 60), (500, 40)] {
+            other.set_bytes(others);
+            own.set_bytes(10);
+            assert_eq!(own.room(), expected);
+            own.set_bytes(10 + expected);
+            assert!(!own.is_excessive() && own.room() == 0);
+            own.set_bytes(11 + expected);
+            assert!(own.is_excessive());
+        }
     }
 }

@@ -64,6 +64,24 @@ struct Ticket {
     kind: Kind,
 }
 
+/// How many further requests a connection may take, and how many bytes they may cost.
+struct Room {
+    requests: usize,
+    bytes: usize,
+}
+
+impl Room {
+    fn is_empty(&self) -> bool {
+        self.requests == 0 || self.bytes == 0
+    }
+
+    /// Counts a request of this length, and returns whether it fits.
+    fn take(&mut self, len: usize) -> bool {
+        let left = self.requests.checked_sub(1).zip(self.bytes.checked_sub(len + REQUEST_BYTES));
+        left.map(|left| (self.requests, self.bytes) = left).is_some()
+    }
+}
+
 /// A request in progress.
 struct Running<'a> {
     ticket: Ticket,
@@ -190,9 +208,9 @@ impl<'a> Session<'a> {
                 break;
             }
         }
-        while let Poll::Ready(Some(finished)) = self.batches.poll_next_unpin(cx) {
-            for (ticket, response) in finished {
-                self.hold((ticket, Some(response)));
+        while let Poll::Ready(Some((tickets, some))) = self.batches.poll_next_unpin(cx) {
+            for (at, response) in some {
+                tickets.get(at).map_or(Ok(()), |ticket| self.respond(*ticket, response))?;
             }
         }
         while self.ticks.poll_tick(cx).is_ready() {
@@ -221,10 +239,22 @@ impl<'a> Session<'a> {
     }
 
     fn has_room(&mut self) -> bool {
-        !self.is_excessive()
-            && self.finished.is_empty()
-            && self.open - self.group_requests < MAX_REQUESTS
-            && self.held_bytes + self.group_bytes + self.wire.queued() < MAX_BYTES
+        !self.is_excessive() && self.finished.is_empty() && !self.own_room().is_empty()
+    }
+
+    /// What is left of the limits of this connection.
+    fn own_room(&self) -> Room {
+        Room {
+            requests: MAX_REQUESTS.saturating_sub(self.open - self.group_requests),
+            bytes: MAX_BYTES.saturating_sub(self.held_bytes + self.group_bytes + self.wire.queued()),
+        }
+    }
+
+    /// What is left of all limits. It may be less than [`has_room`](Self::has_room) would admit request by request, but never more.
+    fn room(&mut self) -> Room {
+        self.count_bytes();
+        let (own, is_exempt) = (self.own_room(), self.caller.is_authenticated_peer());
+        Room { bytes: if is_exempt { own.bytes } else { own.bytes.min(self.share.room()) }, ..own }
     }
 
     /// Whether the connection holds too many bytes to be read. A peer's connection is exempt, because it carries the requests of many clients.
@@ -255,10 +285,7 @@ impl<'a> Session<'a> {
     fn receive(&mut self, frame: Frame, bytes: usize) -> io::Result<()> {
         let (id, response) = match frame {
             Frame::Request { id, group, request: Request::Call(request) } if self.owner.is_ok() => {
-                let ticket = self.count(id, group, Kind::Call, bytes);
-                let calls = self.gathered.entry(group).or_default();
-                calls.tickets.push(ticket);
-                calls.requests.push(request);
+                self.gather_calls(group, (id, bytes), request);
                 return Ok(());
             }
             Frame::Request { id, group, request } => match self.start(id, group, request, bytes) {
@@ -294,15 +321,29 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
+    /// Gathers a call, and those to the same group that have arrived right after it and fit into the limits.
+    fn gather_calls(&mut self, group: u64, (id, bytes): (u64, usize), request: Bytes) {
+        let mut calls = self.gathered.remove(&group).unwrap_or_default();
+        calls.tickets.push(self.count(id, group, Kind::Call, bytes));
+        let whole = 0..request.len();
+        calls.requests.extend(request, [whole]);
+        let mut room = self.room();
+        if let Some((buffer, more)) = self.wire.take_calls(group, |bytes| room.take(bytes)) {
+            calls.tickets.extend(more.iter().map(|it| self.count(it.id, group, Kind::Call, it.frame_bytes)));
+            calls.requests.extend(buffer, more.into_iter().map(|it| it.request));
+        }
+        self.gathered.insert(group, calls);
+    }
+
     fn start_calls(&mut self, group: u64, Gathered { tickets, requests }: Gathered<Ticket>) {
         let owner = self.owner.as_ref().ok().cloned().flatten();
         let other = Some(group).filter(|it| *it != DEFAULT_GROUP);
-        let calls = Calls { requests: &requests, group: other, owner: owner.as_deref(), ..Calls::default() };
+        let calls = Calls { group: other, owner: owner.as_deref(), ..Calls::new(&requests) };
         if let Some(responses) = (requests.len() > 1).then(|| self.handler.call_all(calls)).flatten() {
-            return self.batches.push(RunningBatch { tickets, responses });
+            return self.batches.push(RunningBatch { tickets: tickets.into(), responses });
         }
-        for (ticket, shared) in tickets.into_iter().zip(requests) {
-            let request = Bytes::copy_from_slice(&shared);
+        for (ticket, shared) in tickets.into_iter().zip(requests.iter()) {
+            let request = Bytes::copy_from_slice(shared);
             let call = match owner.clone() {
                 Some(owner) => Request::CallAs { owner, request },
                 None => Request::Call(request),
@@ -352,16 +393,37 @@ impl<'a> Session<'a> {
         Ok(Kind::Watch)
     }
 
-    /// Holds a response until the socket has room. If the node is over its byte limit, `InDoubt` replaces a long reply. Returns the reply's length.
-    fn hold(&mut self, (mut ticket, mut response): Finished) -> usize {
+    /// Responds to a call. A short reply goes straight to the socket's buffer, unless earlier responses wait for room.
+    fn respond(&mut self, ticket: Ticket, response: Response) -> io::Result<()> {
+        let has_room = self.finished.is_empty() && self.wire.queued() < WRITE_BYTES;
+        match response {
+            Response::Done(reply) if has_room && reply.len() <= REQUEST_BYTES => {
+                self.end(ticket);
+                self.held_bytes -= ticket.bytes;
+                self.wire.queue_reply(ticket.id, &reply)
+            }
+            response => {
+                self.hold((ticket, Some(response)));
+                Ok(())
+            }
+        }
+    }
+
+    /// Stops counting a request as open. Its bytes count until its response is queued.
+    fn end(&mut self, ticket: Ticket) {
         self.open -= 1;
-        let mut len = 0;
         if let Some(InGroup { bytes, tick }) = ticket.in_group {
             self.group_requests -= 1;
             self.group_bytes -= if tick == self.tick_count { bytes } else { 0 };
         } else if let Kind::Query(reserved) = ticket.kind {
             self.held_bytes -= reserved;
         }
+    }
+
+    /// Holds a response until the socket has room. If the node is over its byte limit, `InDoubt` replaces a long reply. Returns the reply's length.
+    fn hold(&mut self, (mut ticket, mut response): Finished) -> usize {
+        self.end(ticket);
+        let mut len = 0;
         if let Some(Response::Done(reply)) = &response {
             len = reply.len();
             if matches!(ticket.kind, Kind::Query(_)) {

@@ -106,12 +106,12 @@ impl GroupHost {
         if may_wait || !admitted.fits {
             return None;
         }
-        let check = |request: &Bytes| self.check_call(&admitted.replica, request);
+        let check = |request: &[u8]| self.check_call(&admitted.replica, request);
         let mut batch = ProposedBatch::new(&admitted.hosted(), calls, check);
         Some(Box::pin(poll_fn(move |cx| batch.poll_next(cx, &admitted.hosted()))))
     }
 
-    fn check_call(&self, replica: &GroupReplica, request: &Bytes) -> Result<(), Response> {
+    fn check_call(&self, replica: &GroupReplica, request: &[u8]) -> Result<(), Response> {
         // Validate the command before it enters the log, because a replica that can't decode an entry stalls.
         (replica.kind.app.validate)(request).map_err(|why| self.unknown_command(replica.key.group(), why))?;
         if self.is_disk_full.load(Relaxed)
