@@ -233,7 +233,8 @@ async fn a_copy_counts_once_a_comparison_has_confirmed_it() {
 #[tokio::test]
 async fn an_idle_group_that_differs_during_an_upgrade_is_rebuilt_after_it() {
     let sums = Sums::start((Protocol::Raft, Some("a")), OFTEN).await;
-    let other = sums.hosts.builder(3, Sum::default()).group_kind("new", Sum::default);
+    let other = sums.hosts.builder(3, Sum::default()).group_kind("sum", Sum::default);
+    let other = other.group_kind("new", Sum::default);
     let other = other.start(sums.hosts.entry(3)).await.unwrap();
     let [_, wrong, _] = sums.roles().await;
     sums.miscount(wrong).await;
