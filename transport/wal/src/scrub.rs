@@ -1,14 +1,18 @@
 //! Verifies the files of an open store, a few bytes at a time.
 
-use std::fmt;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::{fmt, io};
 
 use crate::device::segment_name;
 use crate::engine::Engine;
 use crate::error::{Damage, WalError};
 use crate::extents::unreadable;
-use crate::files::Files;
+use crate::files::{FileKind, Files};
 use crate::snapshot::installed::{HEAD, Installed};
+
+/// How much of each segment a probe verifies.
+const PROBE_BYTES: usize = 4096;
 
 /// Finds damage in a [`WalStore`](crate::WalStore) or a [`FileSnapshotStore`](crate::FileSnapshotStore) while that is in use. It has no
 /// thread, and doesn't keep the store open.
@@ -19,6 +23,8 @@ pub struct Scrubber {
     target: Target,
     /// The segment or the snapshot's index, and the offset in it.
     cursor: Mutex<(u64, u64)>,
+    /// Tells the store that all its files have been looked at.
+    after_pass: Box<dyn Fn() + Send + Sync>,
 }
 
 enum Target {
@@ -40,11 +46,23 @@ impl Latest {
 
 impl Scrubber {
     pub(crate) fn of_log(engine: &Arc<Engine>) -> Self {
-        Self { target: Target::Log(Arc::downgrade(engine)), cursor: Mutex::default() }
+        Self {
+            target: Target::Log(Arc::downgrade(engine)),
+            cursor: Mutex::default(),
+            after_pass: Box::new(|| ()),
+        }
     }
 
     pub(crate) fn of_snapshot(latest: &Arc<Latest>) -> Self {
-        Self { target: Target::Snapshot(Arc::downgrade(latest)), cursor: Mutex::default() }
+        Self {
+            target: Target::Snapshot(Arc::downgrade(latest)),
+            cursor: Mutex::default(),
+            after_pass: Box::new(|| ()),
+        }
+    }
+
+    pub(crate) fn after_pass(self, notify: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { after_pass: Box::new(notify), ..self }
     }
 
     /// Verifies about `max_bytes` more, and at least one record. On Linux, it evicts them from the page cache first. Returns how many
@@ -62,11 +80,26 @@ impl Scrubber {
         let read = read.unwrap_or(Ok(None))?;
         if read.is_none() {
             *cursor = (0, 0);
+            (self.after_pass)();
         }
         Ok(read)
     }
 
-    /// What steps and ordinary reads have found in the files that the store still has.
+    /// Finds missing and truncated files at once, without waiting for a pass or disturbing it. It verifies the beginning of each segment, and the
+    /// length of the snapshot. This blocks.
+    ///
+    /// # Errors
+    /// [`WalError::Io`] if the store's directory is gone, or a file can't be read for a reason that isn't [`damage`](Self::damage).
+    pub fn probe(&self) -> Result<(), WalError> {
+        match &self.target {
+            Target::Log(log) => log.upgrade().map_or(Ok(()), |log| probe_log(&log))?,
+            Target::Snapshot(it) => it.upgrade().map_or(Ok(()), |it| probe_snapshot(&it))?,
+        }
+        (self.after_pass)();
+        Ok(())
+    }
+
+    /// What steps, probes and ordinary reads have found in the files that the store still has.
     pub fn damage(&self) -> Vec<Damage> {
         let found = match &self.target {
             Target::Log(log) => log
@@ -84,6 +117,36 @@ impl fmt::Debug for Scrubber {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Scrubber").field("damage", &self.damage()).finish_non_exhaustive()
     }
+}
+
+fn probe_log(log: &Engine) -> Result<(), WalError> {
+    require_directory(&*log.files, &log.dir)?;
+    let segments = log.queue.with(|shared| Vec::from_iter(shared.extents.live.keys().copied()));
+    // The newest comes first, so that the repair of an older one doesn't write to a deleted file.
+    segments.into_iter().rev().try_for_each(|segment| step_log(log, &mut (segment, 0), PROBE_BYTES).map(drop))
+}
+
+/// This reads nothing, because a node may have thousands of snapshots.
+fn probe_snapshot(latest: &Latest) -> Result<(), WalError> {
+    let opened = latest.lock().as_ref().map(|it| (Arc::clone(it), latest.files.open(&it.path)));
+    let Some((snapshot, file)) = opened else { return Ok(()) };
+    if let Some(dir) = snapshot.path.parent().filter(|_| file.is_err()) {
+        require_directory(&*latest.files, dir)?;
+    }
+    let verified = file.map_err(unreadable(&snapshot.path, 0)).and_then(|file| snapshot.verify_len(&*file));
+    match verified.inspect_err(|error| snapshot.note(error)) {
+        Err(WalError::Corrupt(_)) => Ok(()),
+        other => other,
+    }
+}
+
+/// A missing directory isn't noted as damage, because the attempt to replace its files would stop the store.
+fn require_directory(files: &dyn Files, dir: &Path) -> Result<(), WalError> {
+    let found = match files.kind(dir) {
+        Ok(FileKind::Missing) => Err(io::ErrorKind::NotFound.into()),
+        other => other.map(drop),
+    };
+    found.map_err(WalError::io(format!("looking for {}", dir.display())))
 }
 
 fn step_log(log: &Engine, cursor: &mut (u64, u64), max_bytes: usize) -> Result<Option<u64>, WalError> {

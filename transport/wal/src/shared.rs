@@ -216,7 +216,9 @@ impl SharedLog {
 
     /// Returns a scrubber for the segments.
     pub fn scrubber(&self) -> Scrubber {
+        let hub = Arc::downgrade(self.hub());
         Scrubber::of_log(&self.hub().engine)
+            .after_pass(move || hub.upgrade().iter().for_each(|hub| hub.evacuate()))
     }
 
     /// Counts batches and syncs since the log was opened, including those of the log itself, such as rewrites.
@@ -230,7 +232,7 @@ impl SharedLog {
         self.hub().engine.space.clone()
     }
 
-    pub(crate) fn hub(&self) -> &Hub {
+    pub(crate) fn hub(&self) -> &Arc<Hub> {
         &self.0.hub
     }
 }

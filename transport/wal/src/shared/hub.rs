@@ -79,6 +79,14 @@ impl Hub {
         }
     }
 
+    /// Starts to rewrite damaged segments. Otherwise only the next sync would, and an idle log has none.
+    pub(super) fn evacuate(&self) {
+        let _locked = self.lock();
+        if self.engine.newest_damaged().is_some() {
+            self.work.notify_one();
+        }
+    }
+
     fn fail(&self, error: StoreError) {
         let wakers = self.lock().state.fail(error);
         wakers.into_iter().for_each(Waker::wake);

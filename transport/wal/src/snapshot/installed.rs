@@ -80,6 +80,13 @@ impl Installed {
         Ok(())
     }
 
+    /// Verifies only that the file is long enough.
+    pub(crate) fn verify_len(&self, file: &dyn Handle) -> Result<(), WalError> {
+        let expected = (HEAD + self.frame.1.len()) as u64 + self.meta.len;
+        let len = file.len().map_err(unreadable(&self.path, 0))?;
+        if len < expected { Err(self.damaged(len, 0, "the snapshot ends too early")) } else { Ok(()) }
+    }
+
     /// Remembers the error if it is damage.
     pub(crate) fn note(&self, error: &WalError) {
         if let WalError::Corrupt(damage) = error {

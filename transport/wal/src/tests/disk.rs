@@ -211,7 +211,9 @@ impl Files for Disk {
     }
 
     fn kind(&self, path: &Path) -> io::Result<FileKind> {
-        Ok(if self.operation()?.names.contains_key(path) { FileKind::Regular } else { FileKind::Missing })
+        // The directories of the stores are at the root, and always exist.
+        let unnamed = if path.parent() == Some(Path::new("/")) { FileKind::Other } else { FileKind::Missing };
+        Ok(if self.operation()?.names.contains_key(path) { FileKind::Regular } else { unnamed })
     }
 
     fn create(&self, path: &Path, size: u64) -> io::Result<Arc<dyn Handle>> {

@@ -166,6 +166,32 @@ fn a_damaged_snapshot_is_never_read_and_can_be_replaced_at_its_position() {
 }
 
 #[test]
+fn a_probe_finds_any_missing_or_truncated_file() {
+    let check = |disk: &Disk, scrubber: Scrubber, file: usize, is_removed: bool| {
+        scrubber.probe().unwrap();
+        assert_eq!(scrubber.damage(), []);
+        let path = disk.names().remove(file);
+        match is_removed {
+            true => disk.remove_name(&path),
+            false => disk.edit(&path, |bytes| bytes.truncate(bytes.len() - 1)),
+        }
+        scrubber.probe().unwrap();
+        assert_eq!(Vec::from_iter(scrubber.damage().into_iter().map(|it| it.file)), [path]);
+    };
+    for is_removed in [false, true] {
+        for segment in 0..2 {
+            let (disk, log) = two_segments();
+            check(&disk, log.0.scrubber(), segment, is_removed);
+        }
+        let disk = Disk::new(Failure::None);
+        let mut store = FileSnapshotStore::open_on(disk.clone(), Path::new(DIR), u64::MAX).unwrap();
+        let meta = write_snapshot(&mut store, 5, b"content");
+        store.install(meta).unwrap();
+        check(&disk, store.scrubber(), 0, is_removed);
+    }
+}
+
+#[test]
 fn a_disk_that_fills_before_the_install_leaves_the_store_usable() {
     let disk = Disk::new(Failure::None);
     let mut store = FileSnapshotStore::open_on(disk.clone(), Path::new(DIR), u64::MAX).unwrap();
