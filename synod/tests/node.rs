@@ -54,6 +54,19 @@ async fn a_node_continues_after_a_restart_and_its_log_stays_short() {
 }
 
 #[tokio::test]
+async fn a_recovery_is_not_certain_of_entries_that_are_gone() {
+    let data = tempfile::tempdir().unwrap();
+    let node = start(founded(data.path()), |_| ()).await;
+    node.handle().propose("x".into()).await.unwrap();
+    node.stop().await;
+    drop(node);
+    std::fs::remove_file(data.path().join("log/0000000000000001.wal")).unwrap();
+    let recovered =
+        DataDirectory::open(data.path()).unwrap().recover(Journal::default(), free_address()).unwrap();
+    assert_eq!((recovered.certain.get(), recovered.last.index.get()), (0, 0));
+}
+
+#[tokio::test]
 async fn a_recovered_node_has_everything_and_never_uses_an_index_again() {
     let data = tempfile::tempdir().unwrap();
     let path = data.path().join("1");

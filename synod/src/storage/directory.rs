@@ -196,7 +196,8 @@ impl Directory {
         let identity = NodeIdentity { cluster: successor(old.cluster, &self.environment)?, ..old };
         let (log, snapshots) = self.stores.both()?;
         let replay = Replay::of(log, snapshots, &mut service, || options.first_index())?;
-        let certain = self.record.committed.max(snapshots.end()?.index);
+        // The record outlives a log that was deleted or replaced by an older copy.
+        let certain = self.record.committed.max(snapshots.end()?.index).min(replay.last.index);
         let next_id =
             self.configurations()?.iter().map(|(_, it)| it.next_id()).fold(NodeId::ZERO, NodeId::max);
         let recovered =
