@@ -97,3 +97,9 @@ pub(crate) fn assert_says(error: impl std::fmt::Display, expected: &str) {
 pub(crate) fn open<A: App + Default>(path: &Path) -> Opening<A> {
     Node::open(path, A::default()).listen("127.0.0.1:0").options(|it| set_timeouts(it, 200, 40))
 }
+
+/// Options with which neither the scrub nor an election touches the files of an idle node.
+pub(crate) fn undisturbed(options: &mut synod::NodeOptions) {
+    options.disk.scrub_bytes_per_second = 0;
+    set_timeouts(options, 2000, 100);
+}

@@ -209,6 +209,9 @@ pub enum OperationError {
     /// The new quorum would depend on a node that can't store entries. The text says why.
     #[error("the new quorum would need node {0}, where {1}")]
     Unhealthy(NodeId, String),
+    /// The target of a transfer can't store entries or apply commands, while the leader can. The text says why.
+    #[error("node {0} can't lead, because {1}")]
+    CannotLead(NodeId, String),
 }
 
 impl OperationError {
@@ -232,9 +235,12 @@ impl OperationError {
                     | Stale { .. }
                     | StillJoint
             ),
-            Self::Removed(_) | Self::Itself(_) | Self::Stopped | Self::Needed(_) | Self::Unhealthy(..) => {
-                false
-            }
+            Self::Removed(_)
+            | Self::Itself(_)
+            | Self::Stopped
+            | Self::Needed(_)
+            | Self::Unhealthy(..)
+            | Self::CannotLead(..) => false,
         }
     }
 }

@@ -270,7 +270,10 @@ impl Changes {
             return Ok(());
         }
         match to {
-            Some(_) => self.own().transfer(to).await?,
+            Some(successor) => {
+                self.check_successor(successor).await?;
+                self.own().transfer(to).await?;
+            }
             None => self.own().resign().await?,
         }
         // The status follows a moment later, unless this node has been elected again.

@@ -26,7 +26,7 @@ pub(crate) struct LocalHealth {
     is_hanging: AtomicBool,
     /// How many checkups were asked for.
     pub(super) asked: watch::Sender<u64>,
-    /// How many of them the upkeep has done, and why its last write has failed.
+    /// How many of them the upkeep has done, and what the last one has found.
     done: watch::Sender<(u64, Option<Cause>)>,
 }
 

@@ -371,18 +371,14 @@ impl BoundNode {
             handle.stop().await;
         });
         let group = Arc::new(group);
-        let named = Arc::clone(&group);
-        lifecycle.spawn(async move { named.changes.follow_names(&named.changes.peers).await });
-        lifecycle.spawn(peers::store(Arc::clone(&group), record.clone()));
-        lifecycle.spawn(metrics::sample(Arc::clone(&group)));
-        lifecycle.spawn(probe::log_leaders(Arc::clone(&group)));
-        lifecycle.spawn(probe::watch_peers(Arc::clone(&group)));
+        spawn_observers(&lifecycle, &group, &record);
         lifecycle.spawn(beacon::send(
             Arc::clone(&group),
             Arc::clone(&endpoint.ports().network),
             options.join_only,
         ));
-        let upkeep = DiskUpkeep::new(Arc::clone(&group), monitor, options.disk, environment.clone());
+        let upkeep =
+            DiskUpkeep::new(Arc::clone(&group), monitor, options.disk, environment.clone(), &lifecycle);
         let started = StartedReplica {
             group,
             lifecycle,
@@ -421,6 +417,16 @@ impl BoundNode {
         tokio::spawn(supervise);
         started
     }
+}
+
+/// Starts the tasks that follow the names, the peers and the leaders of the default group, and sample its metrics.
+fn spawn_observers(lifecycle: &Lifecycle, group: &Arc<DefaultReplica>, record: &SharedRecord) {
+    let named = Arc::clone(group);
+    lifecycle.spawn(async move { named.changes.follow_names(&named.changes.peers).await });
+    lifecycle.spawn(peers::store(Arc::clone(group), record.clone()));
+    lifecycle.spawn(metrics::sample(Arc::clone(group)));
+    lifecycle.spawn(probe::log_leaders(Arc::clone(group)));
+    lifecycle.spawn(probe::watch_peers(Arc::clone(group)));
 }
 
 impl StartedReplica {

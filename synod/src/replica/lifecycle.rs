@@ -27,7 +27,8 @@ pub(crate) struct Lifecycle {
     /// Cancelled once the protocol has stopped.
     pub(crate) shutdown: CancellationToken,
     tasks: Mutex<JoinSet<()>>,
-    graceful: TaskTracker,
+    /// The node releases its data directory once these tasks and tokens are gone.
+    pub(super) graceful: TaskTracker,
     /// The tasks that run before a clean stop.
     handovers: TaskTracker,
     /// Cancelled to start the `handovers`.

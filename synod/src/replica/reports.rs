@@ -20,7 +20,7 @@ pub(crate) enum Depth {
     Quick,
     /// It may take as long as a checkup, as on a slow link.
     Patient,
-    /// It must make a durable write, and have this entry of the default group.
+    /// It must probe its files, make a durable write, and have this entry of the default group.
     Checkup { committed: u64 },
 }
 
@@ -50,6 +50,15 @@ impl Reports {
     /// `None` if the node is down or stopping.
     pub(crate) fn of(&self, node: NodeId, group: u64) -> Option<Health> {
         self.0.get(&node).map(|it| it.health.of(group))
+    }
+
+    /// The same reports, as if no node had this problem.
+    pub(super) fn without(&self, cause: Cause) -> Self {
+        let mut reports = self.0.clone();
+        for report in reports.values_mut() {
+            report.health.causes.remove(&cause);
+        }
+        Self(reports)
     }
 
     /// Checks that the replicas on these nodes include a majority of all `voters` that can store entries. Returns their nodes.

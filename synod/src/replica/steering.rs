@@ -13,7 +13,7 @@ use super::reports::{Depth, Reports, Shortfall};
 use super::steps::{Goal, Step, voters, voters_after};
 use super::upkeep::compaction::LocalReplica;
 use crate::base::error::OperationError;
-use crate::base::message::health::DEFAULT_GROUP;
+use crate::base::message::health::{Cause, DEFAULT_GROUP};
 
 /// Where the members of a group are. Only in the default group is a member's id that of its node.
 #[derive(Default)]
@@ -141,10 +141,13 @@ impl Steering<'_> {
         if let Some(silent) = promoted().find(is_silent) {
             return Err(ChangeError::NotCaughtUp(silent).into());
         }
-        let [(was_blocked, could_store), (blocked, can_store)] = [&old, &new].map(|voters| {
+        let judge = |reports: &Reports, voters: &[NodeId]| {
             let nodes: Vec<_> = self.seats.nodes_of(voters);
             (reports.blocking(&nodes, voters.len()), reports.storing(group, &nodes, voters.len()))
-        });
+        };
+        // A node with a damaged file still takes writes, so it excuses nothing.
+        let (was_blocked, could_store) = judge(&reports.without(Cause::Damaged), &old);
+        let (blocked, can_store) = judge(&reports, &new);
         // A group whose disks are full or slow must be able to move to better ones, so refuse only what makes it worse.
         let is_excused = could_store.is_err() && (blocked.is_none() || was_blocked.is_some());
         match can_store.map_err(|it| blocked.filter(|_| it != Shortfall::Silent).unwrap_or(it)) {

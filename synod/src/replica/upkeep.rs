@@ -7,12 +7,13 @@ pub(crate) mod garbage;
 mod handover;
 pub(crate) mod shrinking;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use synod_transport::store::StoreError;
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
+use tokio_util::task::TaskTracker;
 
 use super::group::DefaultReplica;
 use super::lifecycle::Lifecycle;
@@ -39,6 +40,10 @@ pub(crate) struct DiskUpkeep {
     environment: Environment,
     /// Changes whenever a full disk has room again.
     freed: watch::Sender<()>,
+    /// The replicas whose files a checkup probes.
+    protected: Mutex<Vec<Weak<ReplicaSet>>>,
+    /// A probe uses the stores, so a node that stops must wait for it.
+    graceful: TaskTracker,
 }
 
 /// A log, and the replicas that write to it: the default group alone, or all other groups.
@@ -59,9 +64,10 @@ impl DiskUpkeep {
         monitor: Monitor,
         options: DiskOptions,
         environment: Environment,
+        lifecycle: &Lifecycle,
     ) -> Arc<Self> {
-        let freed = watch::Sender::new(());
-        Arc::new(Self { group, monitor, options, environment, freed })
+        let (freed, graceful) = (watch::Sender::new(()), lifecycle.graceful.clone());
+        Arc::new(Self { group, monitor, options, environment, freed, protected: Mutex::default(), graceful })
     }
 
     /// Starts the tasks for the default group and the free space.
@@ -92,6 +98,7 @@ impl DiskUpkeep {
     /// leaderships when necessary, until the node stops.
     pub(crate) fn protect(self: &Arc<Self>, lifecycle: &Lifecycle, set: ReplicaSet) {
         let set = Arc::new(set);
+        self.protected().push(Arc::downgrade(&set));
         // A scrub step uses the stores, so the node must wait for it before releasing the data directory.
         lifecycle.spawn_graceful(damage::scrub(
             Arc::clone(self),
@@ -140,10 +147,11 @@ impl DiskUpkeep {
         }
     }
 
-    /// Reads the TLS files and makes a durable write, for the checkup with this number.
+    /// Reads the TLS files, probes the stores and makes a durable write, for the checkup with this number.
     async fn check_up(&self, number: u64, record: &SharedRecord) {
         let health = &self.group.changes.health;
         health.set_tls(self.group.security.health(true).await);
+        let damage = self.probe().await;
         if let Location::Memory(memory) = &self.monitor.location {
             memory.sync().await;
         }
@@ -151,10 +159,24 @@ impl DiskUpkeep {
         if let Some(error) = &failure {
             tracing::warn!(%error, "cannot write to the data directory");
         }
-        health.finish_checkup(
-            number,
-            failure.map(|it| if it == StoreError::Full { Cause::DiskFull } else { Cause::WriteFailed }),
-        );
+        let failure =
+            failure.map(|it| if it == StoreError::Full { Cause::DiskFull } else { Cause::WriteFailed });
+        health.finish_checkup(number, failure.or(damage));
+    }
+
+    /// Looks for lost files. An idle replica doesn't notice that its log is gone, and would stop at its next write.
+    async fn probe(&self) -> Option<Cause> {
+        let (sets, token) = (self.protected().clone(), self.graceful.token());
+        let probe = move || {
+            let damaged = sets.iter().filter_map(Weak::upgrade).filter(|set| !set.probe()).count();
+            drop(token);
+            (damaged > 0).then_some(Cause::Damaged)
+        };
+        self.environment.blocking(probe).await
+    }
+
+    fn protected(&self) -> MutexGuard<'_, Vec<Weak<ReplicaSet>>> {
+        self.protected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn tick(&self) {

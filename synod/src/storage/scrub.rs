@@ -13,6 +13,11 @@ pub(crate) trait Scrub: Send + Sync {
     /// Verifies the next part of the store. Returns how many bytes it has verified, or `None` at the end of a pass. This blocks.
     fn step(&self, max_bytes: usize) -> Result<Option<u64>, WalError>;
 
+    /// Looks for missing and truncated files at once. The default suits a store whose pass is a single step. This blocks.
+    fn probe(&self) -> Result<(), WalError> {
+        self.step(usize::MAX).map(drop)
+    }
+
     /// The damage that scrub steps and reads have found. It is listed until a new snapshot has made the damaged data unnecessary.
     fn damage(&self) -> Vec<Damage>;
 }
@@ -20,6 +25,10 @@ pub(crate) trait Scrub: Send + Sync {
 impl Scrub for Scrubber {
     fn step(&self, max_bytes: usize) -> Result<Option<u64>, WalError> {
         Self::step(self, max_bytes)
+    }
+
+    fn probe(&self) -> Result<(), WalError> {
+        Self::probe(self)
     }
 
     fn damage(&self) -> Vec<Damage> {

@@ -9,7 +9,7 @@ use synod_kit::until_async;
 use super::harm::last_group;
 use super::hosts::Replicas;
 use super::soon;
-use crate::support::{PROTOCOLS, Texts, assert_says, files, flip, simulate_with};
+use crate::support::{PROTOCOLS, Texts, assert_says, files, flip, simulate_with, undisturbed};
 
 /// Only one node has the writes that another one needs, and no scrub finds its damage.
 async fn a_follower_catches_up(protocol: Protocol, options: fn(&mut NodeOptions), is_in_log: bool) {
@@ -115,6 +115,58 @@ async fn the_scrub_heals_every_kind_of_file_even_of_the_only_voter() {
             hosts.restart(0).await;
             hosts.assert_current(0).await;
         }
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn no_node_can_stop_until_deleted_files_are_written_again() {
+    for protocol in PROTOCOLS {
+        let mut hosts = Replicas::start(3, protocol, undisturbed).await;
+        hosts.write(0, 2, 1000).await;
+        hosts.settle().await;
+        let all_can_stop = async || {
+            for node in 1..=3 {
+                until_async(async || hosts.nodes[0].admin().can_stop(&[node]).await.is_ok()).await;
+            }
+        };
+        all_can_stop().await;
+        let dirs = [0, 1, 2].map(|at| hosts.site.path(at));
+        // The second time, the logs have no entry left to purge.
+        for _ in 0..2 {
+            dirs.iter()
+                .flat_map(|it| files(&it.join("log"), "wal"))
+                .for_each(|it| fs::remove_file(it).unwrap());
+            all_can_stop().await;
+            assert!(dirs.iter().all(|it| !files(&it.join("log"), "wal").is_empty()));
+        }
+        let snapshots = dirs.map(|it| it.join("snapshot/snapshot"));
+        snapshots.iter().for_each(|it| fs::remove_file(it).unwrap());
+        all_can_stop().await;
+        assert!(snapshots.iter().all(|it| it.exists()));
+        for at in 0..3 {
+            let before = hosts.nodes[at].identity();
+            hosts.nodes[at].stop().await;
+            hosts.restart(at).await;
+            hosts.assert_current(at).await;
+            assert_eq!(hosts.nodes[at].identity(), before, "its files are intact again");
+        }
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn asking_whether_a_node_can_stop_spares_those_whose_log_directory_is_gone() {
+    let mut hosts = Replicas::start(3, Protocol::Raft, undisturbed).await;
+    hosts.write(0, 1, 10).await;
+    hosts.settle().await;
+    for at in 0..3 {
+        hosts.assert_current(at).await;
+    }
+    (0..3).for_each(|at| fs::remove_dir_all(hosts.site.path(at).join("log")).unwrap());
+    for at in 0..3 {
+        assert_says(hosts.nodes[0].admin().can_stop(&[1]).await.unwrap_err(), "missing");
+        hosts.assert_current(at).await;
     }
 }
 

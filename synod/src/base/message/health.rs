@@ -14,9 +14,11 @@ pub(crate) enum Cause {
     DiskFull,
     #[error("a sync is overdue")]
     SyncOverdue,
-    /// Only a checkup finds this cause and the next two.
+    /// Only a checkup finds this cause and the next three.
     #[error("a write to the data directory has failed")]
     WriteFailed,
+    #[error("a file in the data directory is missing, damaged or unreadable; the node's log names it")]
+    Damaged,
     #[error("the log of the default group is far behind")]
     Behind,
     #[error("new TLS connections fail, so a restart would too; check the certificates")]
@@ -71,6 +73,7 @@ impl NodeHealth {
         let behind = find(&[Cause::Behind]).filter(|_| group == DEFAULT_GROUP);
         Health {
             store: find(&[Cause::DiskFull, Cause::SyncOverdue, Cause::WriteFailed, Cause::NoHandshake])
+                .or(find(&[Cause::Damaged]))
                 .or(behind),
             apply: self.stalled.contains(&group).then_some(Cause::Stalled).or(find(&[Cause::Stalled])),
             restart: find(&[Cause::Certificate, Cause::NoHandshake]),

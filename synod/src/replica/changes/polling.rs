@@ -8,7 +8,8 @@ use synod_transport::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Changes;
-use crate::base::message::health::{Cause, NodeHealth};
+use crate::base::error::OperationError;
+use crate::base::message::health::{Cause, DEFAULT_GROUP, NodeHealth};
 use crate::net::rpc::{Request, Response, Target};
 use crate::replica::reports::{Depth, Report, Reports};
 
@@ -29,6 +30,21 @@ impl Changes {
             Some((node, report?))
         };
         Reports(join_all(nodes.into_iter().map(ask)).await.into_iter().flatten().collect())
+    }
+
+    /// Keeps a healthy leader from handing over to a node that would interrupt the writes, and then hand back.
+    pub(super) async fn check_successor(&self, node: NodeId) -> Result<(), OperationError> {
+        if self.leader() != Some(self.id) || !self.health.get().of(DEFAULT_GROUP).can_lead() {
+            return Ok(());
+        }
+        let health =
+            self.reports([node].into(), Depth::Checkup { committed: 0 }).await.of(node, DEFAULT_GROUP);
+        let Some(cause) = health.and_then(|it| it.store.or(it.apply)) else { return Ok(()) };
+        // If all disks are slow, this node only seems healthy between two of its syncs.
+        match self.health.check_up(0).await.of(DEFAULT_GROUP).can_lead() {
+            true => Err(OperationError::CannotLead(node, cause.to_string())),
+            false => Ok(()),
+        }
     }
 
     async fn own_report(&self, depth: Depth) -> Report {

@@ -38,10 +38,7 @@ pub(super) async fn scrub(upkeep: Arc<DiskUpkeep>, set: Arc<ReplicaSet>, shutdow
     let reads = (rate / READ_BYTES as u64).clamp(1, MAX_READS);
     let rest = async |time| shutdown.run_until_cancelled(sleep(time)).await.is_some();
     while rate > 0 && rest(interval.max(Duration::from_millis(1))).await {
-        let stores = (set.replicas)()
-            .into_iter()
-            .flat_map(|it| [&it.stored.snapshot, &it.stored.log].map(|it| it.scrubber.clone()));
-        let mut files: Vec<_> = stores.flatten().chain(set.shared.clone()).collect();
+        let mut files = set.scrubbers();
         while !files.is_empty() {
             let alarm = Arc::clone(&set.alarm);
             let step = move || (read(&mut files, reads, &alarm), files);
@@ -125,6 +122,26 @@ struct Findings {
 }
 
 impl ReplicaSet {
+    /// Whether all files are there, and none is known to be damaged. Otherwise this starts the repair. It blocks.
+    pub(super) fn probe(&self) -> bool {
+        let mut is_intact = true;
+        for store in self.scrubbers() {
+            let probed = store.probe().inspect_err(|error| tracing::warn!(%error, "cannot check a file"));
+            is_intact &= probed.is_ok() && store.damage().is_empty();
+        }
+        if !is_intact {
+            self.alarm.notify_one();
+        }
+        is_intact
+    }
+
+    fn scrubbers(&self) -> Vec<Arc<dyn Scrub>> {
+        let stores = (self.replicas)()
+            .into_iter()
+            .flat_map(|it| [&it.stored.snapshot, &it.stored.log].map(|it| it.scrubber.clone()));
+        stores.flatten().chain(self.shared.clone()).collect()
+    }
+
     /// Collects the known damage of all stores. This may wait for the disk.
     fn damage(&self) -> Findings {
         let in_logs: Vec<_> = self.shared.iter().flat_map(|files| files.damage()).collect();

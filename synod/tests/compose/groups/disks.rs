@@ -9,8 +9,8 @@ use synod::{Client, NodeBuilder, NodeOptions, Start};
 use synod_wal::FileSnapshotStore;
 
 use super::{all_grow_to, builder, create, eventually, name, settled_on};
-use crate::compose::{List, ListNode, quick, soon};
-use crate::support::{assert_says, flip, local, single, start_all};
+use crate::compose::{Length, List, ListNode, quick, soon};
+use crate::support::{assert_says, flip, local, pass, single, start_all, undisturbed};
 
 fn in_directory(data: &Path, address: impl std::fmt::Display) -> NodeBuilder<List> {
     builder(data).options(quick).listen(address)
@@ -117,6 +117,36 @@ async fn a_node_heals_from_its_peers_whichever_file_is_damaged() {
     assert_eq!(kept, [1, 2]);
     nodes[1].stop().await;
     all_grow_to(&clients, 5).await;
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_node_can_stop_once_the_deleted_files_of_groups_are_written_again() {
+    let data = tempfile::tempdir().unwrap();
+    let (nodes, directory) = (several(3, data.path(), undisturbed).await, data.path().join("2"));
+    let clients = create(&nodes[0].groups(), 2).await;
+    for client in open(&nodes[2], 2).await {
+        eventually(async || client.ask_stale(&Length).await == Ok(1)).await;
+    }
+    let can_stop = async || nodes[0].admin().can_stop(&[nodes[1].identity().id.get()]).await.is_ok();
+    eventually(can_stop).await;
+    // The second time, no group has an entry left to purge.
+    for folder in ["groups-log", "groups-log", "groups-snapshots"].map(|it| directory.join(it)) {
+        files(&folder).iter().for_each(|it| fs::remove_file(it).unwrap());
+        eventually(can_stop).await;
+        assert!(!files(&folder).is_empty());
+        nodes[2].admin().snapshot(nodes[2].identity().id.get()).await.unwrap();
+        // Its purge must not be the write that finds the next deletion.
+        pass(Duration::from_secs(1)).await;
+    }
+
+    // Without a quorum, no peer could replace a replica whose files are incomplete.
+    nodes[2].stop().await;
+    nodes[1].stop().await;
+    let restart = in_directory(&directory, nodes[2].address()).options(undisturbed).start(Start::Existing);
+    let _node = soon(restart).await.unwrap();
+    let clients = Vec::from_iter(clients.into_iter().map(|it| it.with_timeout(Duration::from_secs(60))));
+    all_grow_to(&clients, 2).await;
 }
 
 #[synod_slow::slow]

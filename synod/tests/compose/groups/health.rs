@@ -35,6 +35,31 @@ async fn a_node_can_stop_only_if_the_others_can_store() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_node_can_stop_once_the_others_have_replaced_their_damaged_files() {
+    let cluster = three(Protocol::Raft).await;
+    let admin = cluster.remote().admin();
+    admin.can_stop(&[3]).await.unwrap();
+    cluster.storage(1).set_log_damaged(true);
+    assert_says(admin.can_stop(&[3]).await.unwrap_err(), "on node 2, a file");
+    pass(SECOND).await;
+    admin.can_stop(&[3]).await.unwrap();
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_healthy_leader_does_not_hand_over_to_a_node_that_cannot_store() {
+    for (protocol, (fault, cause)) in PROTOCOLS.into_iter().flat_map(|it| FAULTS.map(|fault| (it, fault))) {
+        let cluster = three(protocol).await;
+        let admin = cluster.remote().admin();
+        admin.transfer(Some(1)).await.unwrap();
+        fault(cluster.storage(1));
+        assert_says(admin.transfer(Some(2)).await.unwrap_err(), cause);
+        assert_eq!(cluster.leader().await, 0);
+        admin.transfer(Some(3)).await.unwrap();
+    }
+}
+
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_group_needs_a_node_that_the_default_group_can_spare() {
@@ -64,13 +89,17 @@ async fn a_node_cannot_stop_while_it_alone_reaches_the_others() {
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn no_change_of_members_leaves_a_quorum_that_cannot_store() {
-    let faults: [fn(&mut Hosts); 4] = [
+    let faults: [fn(&mut Hosts); 5] = [
         |it| it.crash(1),
         |it| it.memories[1].set_full(true),
         |it| it.memories[1].set_sync_time(HANG),
         |it| {
             it.memories[0].set_full(true);
             it.memories[1].set_sync_time(HANG);
+        },
+        |it| {
+            it.memories[0].set_log_damaged(true);
+            it.memories[1].set_full(true);
         },
     ];
     for (protocol, fault) in PROTOCOLS.into_iter().flat_map(|it| faults.map(|fault| (it, fault))) {
@@ -86,7 +115,12 @@ async fn no_change_of_members_leaves_a_quorum_that_cannot_store() {
         pass(SECOND).await;
         fault(&mut hosts);
         pass(Duration::from_millis(300)).await;
-        assert_says(voter.admin().with_timeout(10 * SECOND).promote(2).await.unwrap_err(), "node 2");
+        let promote = async || voter.admin().with_timeout(10 * SECOND).promote(2).await.unwrap_err();
+        if hosts.memories[0].is_damaged() {
+            assert_says(promote().await, "damaged");
+            pass(SECOND).await;
+        }
+        assert_says(promote().await, "node 2");
         hosts.memories[0].set_full(false);
         pass(2 * SECOND).await;
         assert_eq!(voter.call(&0).await, Ok(1));
