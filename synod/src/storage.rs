@@ -24,6 +24,7 @@ mod slow;
 mod snapshots;
 pub(crate) mod sources;
 mod state;
+mod test_write;
 mod volume;
 
 use std::error::Error;
@@ -179,6 +180,7 @@ impl Stores {
             identity: self.identity.clone(),
             volume: self.openers.location.volume(),
             segments: self.log()?.segments.clone(),
+            custom_log: self.log()?.test_writes.as_ref().map(|it| it.requester.clone()),
             wait: self.log()?.wait.clone(),
             snapshot_room: self.snapshots()?.room()?,
         })
@@ -207,7 +209,9 @@ impl Stores {
         let mut context = self.context();
         match (self.openers.log.take(), &self.opened) {
             (Some(open), _) => {
-                Ok(Log::new(open(&mut context).map_err(StartError::Open)?, 0, context.threads))
+                let mut log = Log::new(open(&mut context).map_err(StartError::Open)?, 0, context.threads);
+                log.test_writes = Some(Box::new(test_write::TestWrites::new()));
+                Ok(log)
             }
             (None, Opened::Memory(disk)) => {
                 let mut log = Log::new(Box::new(disk.clone()), disk.writes(), context.threads);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use synod_transport::store::StoreError;
 use tokio::sync::{Notify, watch};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::task::TaskTracker;
 
 use super::group::DefaultReplica;
@@ -159,8 +159,15 @@ impl DiskUpkeep {
         if let Some(error) = &failure {
             tracing::warn!(%error, "cannot write to the data directory");
         }
-        let failure =
+        let mut failure =
             failure.map(|it| if it == StoreError::Full { Cause::DiskFull } else { Cause::WriteFailed });
+        // A custom log may not survive a write to a disk that is known to be full or broken.
+        let is_suspect = failure.is_some() || self.group.space.is_full(self.group.store.0);
+        if let Some(log) = self.monitor.custom_log.as_ref().filter(|_| !is_suspect) {
+            // The caller must get back to measuring the data directory, to which other groups still write.
+            let written = timeout(health.overdue_after, log.write()).await;
+            failure = written.map_or(Some(Cause::SyncOverdue), |it| (!it).then_some(Cause::WriteFailed));
+        }
         health.finish_checkup(number, failure.or(damage));
     }
 

@@ -16,9 +16,12 @@ use super::Threads;
 use super::meter::LogMeter;
 use super::scrub::Integrity;
 use super::slow::{SlowSyncs, SyncTime};
+use super::test_write::TestWrites;
 
 /// The longest that a real disk may hold up virtual time. A write to a full disk may never finish.
 const LONGEST_HOLD: Duration = Duration::from_secs(10);
+/// The meter's id for a test write, which precedes all pending writes of the protocol.
+const TEST_WRITE: WriteId = WriteId::new(0);
 
 /// Any log store. A protocol numbers its writes from 1, so this wrapper offsets their ids by the number of `earlier` writes.
 pub(crate) struct Log {
@@ -35,6 +38,8 @@ pub(crate) struct Log {
     pub(super) wait: SpaceWait,
     pub(super) segments: Segments,
     pub(super) growth: Option<Arc<Growth>>,
+    /// Only for a custom log of the default group. All others are in the data directory.
+    pub(super) test_writes: Option<Box<TestWrites>>,
     /// Declared after `store`, which must be dropped first.
     pub(crate) threads: Threads,
     /// For a group's custom log: its part of the shared log. As long as that is open, the replica's files aren't removed.
@@ -54,6 +59,7 @@ impl Log {
             wait: SpaceWait::default(),
             segments: Segments::default(),
             growth: None,
+            test_writes: None,
             claim: None,
             threads,
         }
@@ -130,12 +136,19 @@ impl LogStore for Log {
         let id = WriteId::new(batch.id.get() + self.earlier);
         self.store.submit(Batch { id, ..batch })?;
         self.unsynced = Some(id);
+        self.test_writes.iter_mut().for_each(|it| it.submitted = id);
         Ok(())
     }
 
     fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
         self.meter.iter().for_each(|meter| meter.warn_if_slow());
         loop {
+            if let Some(test_writes) = &mut self.test_writes {
+                if let Some(id) = test_writes.begin(&mut *self.store, cx)? {
+                    (self.earlier, self.unsynced) = (self.earlier + 1, Some(id));
+                    self.meter.iter_mut().for_each(|meter| meter.submitting(TEST_WRITE));
+                }
+            }
             let receipt = match &mut self.slow {
                 Some(slow) => slow.poll_durable(&mut *self.store, cx),
                 None if self.holds_time && self.unsynced.is_some() => self.hold_time(cx),
@@ -143,7 +156,11 @@ impl LogStore for Log {
             };
             let through = ready!(receipt)?.through().get();
             self.unsynced.take_if(|it| it.get() <= through);
-            if through > self.earlier {
+            if self.test_writes.as_mut().is_some_and(|it| it.synced(WriteId::new(through))) {
+                self.meter.iter_mut().for_each(|meter| meter.synced(TEST_WRITE));
+                // The driver may have found no room while this write was pending.
+                cx.waker().wake_by_ref();
+            } else if through > self.earlier {
                 let through = WriteId::new(through - self.earlier);
                 self.meter.iter_mut().for_each(|meter| meter.synced(through));
                 return Poll::Ready(Ok(Receipt::attest(through)));

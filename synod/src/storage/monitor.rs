@@ -7,6 +7,7 @@ use synod_wal::{Segments, SpaceWait};
 
 use super::location::Location;
 use super::scrub::Scrub;
+use super::test_write::Requester;
 use super::volume::Volume;
 
 /// A view of a running node's stores: their space, segments and scrubbing. It keeps no store open.
@@ -20,6 +21,8 @@ pub(crate) struct Monitor {
     pub(crate) volume: Volume,
     /// Empty unless the default group has the default log.
     pub(crate) segments: Segments,
+    /// `None` unless the default group has a custom log.
+    pub(crate) custom_log: Option<Requester>,
     pub(super) wait: SpaceWait,
     pub(super) snapshot_room: Arc<AtomicU64>,
 }

@@ -2,6 +2,7 @@
 
 mod clients;
 mod clocks;
+mod custom_log;
 mod divergence;
 mod failover;
 mod firewall;
