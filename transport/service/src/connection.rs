@@ -78,7 +78,7 @@ impl ClientSession {
     }
 
     /// Takes what is available at once.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     pub(crate) fn try_turn<'a>(&'a self, abandoned: &'a Abandoned) -> Turn<'a> {
         Turn { permit: self.slots.try_permit(abandoned), session_permit: None, session: self, abandoned }
     }
@@ -135,7 +135,7 @@ impl ClientSession {
     }
 
     /// Lets a [`Turn::call`] join a batch, unless no other command is in flight.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     pub(crate) fn begin(&self, call: &NewCall<'_>) -> Attempt<'_> {
         let (ticket, deadline) =
             ((call.in_flight > 1).then(|| self.cluster.join_batch(call)).flatten(), call.deadline);
@@ -249,7 +249,7 @@ impl Future for Attempt<'_> {
 
 impl Turn<'_> {
     /// Whether it has everything. Otherwise, [wait](ClientSession::wait_for_turn) for the rest.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     pub(crate) fn is_complete(&self) -> bool {
         self.permit.as_ref().is_some_and(|it| it.slot.is_some())
             && self.session.slots.format() != Some(Format::Postcard)
@@ -257,7 +257,7 @@ impl Turn<'_> {
 
     /// Gives a command the slot's next sequence number. A retry reuses the number, and a later command gets a higher one even if this
     /// one was abandoned.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     pub(crate) fn call<'a>(
         &mut self,
         fence: Option<&'a [u8]>,
@@ -281,7 +281,7 @@ impl fmt::Debug for ClientSession {
 }
 
 impl Drop for Turn<'_> {
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     fn drop(&mut self) {
         if let Some(slot) = self.permit.as_mut().and_then(|it| it.slot.take()) {
             self.abandoned.keep(slot, &self.session.slots);

@@ -71,7 +71,7 @@ impl Slots {
         Self { known, queue: Semaphore::new(0), format: AtomicU8::new(0) }
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     pub(crate) fn format(&self) -> Option<Format> {
         match self.format.load(Ordering::Acquire) {
             POSTCARD => Some(Format::Postcard),
@@ -80,7 +80,7 @@ impl Slots {
         }
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     pub(crate) fn learn(&self, format: Format) {
         if self.format() != Some(format) {
             self.format.store(if format == Format::Cbor { CBOR } else { POSTCARD }, Ordering::Release);
@@ -92,7 +92,7 @@ impl Slots {
     }
 
     /// Takes a permit if that needs no waiting, with a slot if there is one.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     pub(crate) fn try_permit(&self, abandoned: &Abandoned) -> Option<Permit<'_>> {
         let mut known = self.lock();
         match known.permits.checked_sub(1) {
@@ -118,7 +118,7 @@ impl Slots {
         Some(self.issue(self.lock(), abandoned))
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     fn issue(&self, mut known: MutexGuard<'_, Known>, abandoned: &Abandoned) -> Permit<'_> {
         known.in_flight += 1;
         let slot = abandoned.take().or_else(|| known.reserve(self.format()));
@@ -132,7 +132,7 @@ impl Slots {
 
 impl Known {
     /// `None` if that takes another session. In format version 2, each has a single slot.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     fn reserve(&mut self, format: Option<Format>) -> Option<Slot> {
         self.free.pop().or_else(|| {
             let (session, slot) = self.unused.filter(|_| format == Some(Format::Cbor))?;
@@ -165,7 +165,7 @@ impl Permit<'_> {
 }
 
 impl Drop for Permit<'_> {
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     fn drop(&mut self) {
         let mut known = self.slots.lock();
         known.free.extend(self.slot);
@@ -197,7 +197,7 @@ impl Abandoned {
         free(earlier);
     }
 
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline)]
     fn take(&self) -> Option<Slot> {
         let mut kept = self.is_set.load(Ordering::Relaxed).then(|| self.lock())?;
         self.is_set.store(false, Ordering::Relaxed);
