@@ -39,7 +39,7 @@ impl Scrub for Scrubber {
 /// What is known about the damage in one store.
 #[derive(Clone, Default)]
 pub(crate) struct Integrity {
-    /// `None` for a custom store, and for one group's part of the shared log.
+    /// `None` for one group's part of the shared log.
     pub(crate) scrubber: Option<Arc<dyn Scrub>>,
     /// Where the reads of a running replica report damage.
     pub(crate) reports: Option<Arc<Reports>>,

@@ -11,6 +11,7 @@ use synod_wal::{FileSnapshotStore, GroupSnapshots};
 use tokio::time::Instant;
 
 use super::meter::record_snapshot;
+use super::presence::Presence;
 use super::scrub::{Integrity, Scrub};
 use super::{Threads, quarantine};
 
@@ -18,6 +19,8 @@ pub(crate) struct Snapshots {
     store: Store,
     pub(crate) max_bytes: u64,
     pub(crate) integrity: Integrity,
+    /// The paths of a custom store.
+    presence: Option<Presence>,
     /// Whether the latest snapshot is damaged, and was given to the quarantine.
     is_kept: bool,
     /// The length of the latest snapshot, and how much of that the next one hasn't written yet.
@@ -55,6 +58,18 @@ impl Snapshots {
         Self::of(Store::Other(store), None, threads)
     }
 
+    pub(super) fn custom(
+        store: Box<dyn SnapshotStore + Send>,
+        mut presence: Presence,
+        threads: Threads,
+    ) -> Result<Self, StoreError> {
+        let snapshots = Self::of(Store::Other(store), Some(presence.scrubber()), threads);
+        if snapshots.newest()?.is_some() {
+            presence.record();
+        }
+        Ok(Self { presence: Some(presence), ..snapshots })
+    }
+
     pub(super) fn in_files(store: FileSnapshotStore) -> Self {
         let scrubber = Arc::new(store.scrubber());
         Self::of(Store::Files(Box::new(store)), Some(scrubber), Threads::default())
@@ -71,6 +86,7 @@ impl Snapshots {
             store,
             max_bytes: u64::MAX,
             integrity,
+            presence: None,
             is_kept: false,
             len: 0,
             room: Arc::default(),
@@ -158,6 +174,7 @@ impl SnapshotStore for Snapshots {
         self.note_written(0);
         if installed.is_ok() {
             self.latest.set(at, len);
+            self.presence.iter_mut().for_each(Presence::record);
         }
         if installed.is_ok() && !self.labels.is_empty() {
             record_snapshot(&self.labels, len, self.begun.take());

@@ -161,3 +161,40 @@ async fn an_operators_copy_outlasts_a_custom_store() {
     assert!(file.parent().unwrap().with_extension("orphan-1").join("log.redb.bak").exists());
     assert_eq!(hosts.path(0).join("groups-stores").read_dir().unwrap().count(), 1);
 }
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn no_node_can_stop_while_a_custom_store_of_another_has_lost_its_files() {
+    let hosts = hosts();
+    let mut nodes = Vec::new();
+    for at in 0..3 {
+        let builder = on_redb(plain(&hosts, at))
+            .log_store(|it| {
+                // A store needn't use each path that it has asked for.
+                it.path("unused")?;
+                Ok(RedbStore::open(it.path("log.redb")?, &Options::default(), |work| it.spawn(work))?)
+            })
+            .snapshot_store(|it| Ok(FileSnapshotStore::open(it.path("files")?, u64::MAX)?));
+        nodes.push(soon(builder.start(hosts.entry(at))).await.unwrap());
+    }
+    all_grow_to(&open(&nodes[2], 1).await, 1).await;
+    let can_stop = async |id| nodes[0].admin().can_stop(&[id]).await;
+    eventually(async || can_stop(2).await.is_ok()).await;
+    nodes[0].admin().snapshot(3).await.unwrap();
+
+    let data = hosts.path(2);
+    let [group_log] = redb_files(&data).try_into().unwrap();
+    let group_snapshots = group_log.parent().unwrap().with_extension("snapshots");
+    let mut snapshots = data.join("files").read_dir().unwrap().map(|it| it.unwrap().path());
+    let snapshot = snapshots.find(|it| !it.ends_with("LOCK")).unwrap();
+    for path in [data.join("log.redb"), snapshot, group_log, group_snapshots] {
+        std::fs::rename(&path, hosts.path("aside")).unwrap();
+        assert_says(can_stop(2).await.expect_err(path.to_str().unwrap()), "is missing");
+        can_stop(3).await.unwrap();
+        std::fs::rename(hosts.path("aside"), &path).unwrap();
+        eventually(async || can_stop(2).await.is_ok()).await;
+    }
+    for node in nodes {
+        node.stop().await;
+    }
+}
