@@ -73,6 +73,11 @@ impl Monitor {
         let (log, recovery) = opened?;
         tracing::info!(?recovery, "opened the shared log of the groups");
         log.wait_for_space();
+        let location = self.location.clone();
+        log.on_damage(move |damage| {
+            tracing::error!("{damage}; rewriting the shared log");
+            location.keep(damage);
+        });
         let stores = on(Backend::Files(log, snapshots));
         let (keys, databases) = (stores.keys(), &stores.databases);
         let found = databases

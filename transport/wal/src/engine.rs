@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use synod_transport::ids::LogIndex;
@@ -23,6 +23,8 @@ use crate::reclaim::DeletedFile;
 use crate::recover::{self, Recovery};
 use crate::space::SpaceWait;
 
+type DamageHook = Box<dyn FnMut(&Damage) + Send>;
+
 /// One log, shared by all its users.
 pub(crate) struct Engine {
     pub(crate) queue: CommitQueue<Shared>,
@@ -30,6 +32,8 @@ pub(crate) struct Engine {
     pub(crate) dir: PathBuf,
     pub(crate) space: SpaceWait,
     segment_bytes: u64,
+    /// Locked until the damage is recorded, so that a second finder can't start the segment's removal while the hook runs.
+    damage_hook: Mutex<DamageHook>,
 }
 
 // Only `files` lacks these traits, and it has no state that a panic could leave half changed.
@@ -107,7 +111,8 @@ impl Engine {
         };
         let (queue, segment_bytes) =
             (CommitQueue::new(shared, options.window_bytes), options.segment_bytes as u64);
-        let engine = Self { queue, files, dir: dir.into(), space, segment_bytes };
+        let damage_hook = Mutex::<DamageHook>::new(Box::new(|_| ()));
+        let engine = Self { queue, files, dir: dir.into(), space, segment_bytes, damage_hook };
         Ok((Arc::new(engine), opened.report))
     }
 
@@ -182,8 +187,17 @@ impl Engine {
 
     /// Records that a segment is damaged. If it is the current one, the log continues in a new segment at once.
     pub(crate) fn note_damage(&self, segment: u64, damage: Damage) {
+        let mut hook = self.damage_hook();
+        if self.queue.with(|shared| shared.extents.seems_intact(segment)) {
+            hook(&damage);
+        }
         self.queue.with(|shared| shared.extents.note_damage(segment, damage));
         self.queue.wake_sync_thread();
+    }
+
+    /// See [`SharedLog::on_damage`](crate::SharedLog::on_damage).
+    pub(crate) fn damage_hook(&self) -> MutexGuard<'_, DamageHook> {
+        self.damage_hook.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// See [`Segments::written_bytes`](crate::Segments::written_bytes).

@@ -34,10 +34,15 @@ impl Extents {
         Self { live: heads.iter().enumerate().map(extent).collect(), damaged: BTreeMap::new() }
     }
 
+    /// Whether a segment is in use, and not known to be damaged.
+    pub(crate) fn seems_intact(&self, segment: u64) -> bool {
+        self.live.contains_key(&segment) && !self.damaged.contains_key(&segment)
+    }
+
     /// A reader may have raced with the removal of the segment, which is no damage.
     pub(crate) fn note_damage(&mut self, segment: u64, damage: Damage) {
-        if self.live.contains_key(&segment) {
-            self.damaged.entry(segment).or_insert(damage);
+        if self.seems_intact(segment) {
+            self.damaged.insert(segment, damage);
         }
     }
 }

@@ -63,7 +63,7 @@ use synod_transport::log::Entry;
 use synod_transport::store::{Batch, LogStore, LogSummary, Receipt, StoreError};
 
 use crate::engine::{Counters, Engine};
-use crate::error::WalError;
+use crate::error::{Damage, WalError};
 use crate::files::{Files, RealFiles, absolute};
 use crate::kind::LogKind;
 use crate::options::Options;
@@ -219,6 +219,12 @@ impl SharedLog {
         let hub = Arc::downgrade(self.hub());
         Scrubber::of_log(&self.hub().engine)
             .after_pass(move || hub.upgrade().iter().for_each(|hub| hub.evacuate()))
+    }
+
+    /// Calls `hook` once for each segment that is found damaged, before the log reacts to that. So the hook can keep a copy, unless the segment
+    /// was about to be removed anyway. It runs on the thread that has found the damage, must not read or write this log, and replaces an earlier hook.
+    pub fn on_damage(&self, hook: impl FnMut(&Damage) + Send + 'static) {
+        *self.hub().engine.damage_hook() = Box::new(hook);
     }
 
     /// Counts batches and syncs since the log was opened, including those of the log itself, such as rewrites.

@@ -79,9 +79,10 @@ pub(super) async fn repair(upkeep: Arc<DiskUpkeep>, set: Arc<ReplicaSet>) {
             set.alarm.notified().await;
         }
         let inner = Arc::clone(&set);
-        let Findings { in_logs, in_snapshots, affected } =
+        let Findings { in_shared_log, in_own_logs, in_snapshots, affected } =
             upkeep.environment.blocking(move || inner.damage()).await;
-        let found = || in_logs.iter().chain(&in_snapshots);
+        let in_logs = || in_shared_log.iter().chain(&in_own_logs);
+        let found = || in_logs().chain(&in_snapshots);
         let before = std::mem::replace(&mut known, found().map(|it| it.file.clone()).collect());
         for file in before.difference(&known) {
             tracing::info!(%node, "a new snapshot has replaced {}", file.display());
@@ -91,8 +92,8 @@ pub(super) async fn repair(upkeep: Arc<DiskUpkeep>, set: Arc<ReplicaSet>) {
             tracing::error!(%node, "{damage}; taking a new snapshot to replace it");
             pause = REPAIR_PAUSE;
         }
-        // Quarantine only the files from `in_logs`: a snapshot store quarantines its damaged file itself.
-        for damage in in_logs.iter().filter(is_new) {
+        // The shared log and the snapshot stores quarantine their damaged files themselves.
+        for damage in in_own_logs.iter().filter(is_new) {
             let damage = damage.clone();
             upkeep.look(move |monitor| monitor.location.keep(&damage)).await;
         }
@@ -101,7 +102,7 @@ pub(super) async fn repair(upkeep: Arc<DiskUpkeep>, set: Arc<ReplicaSet>) {
         }
         let mut due = Vec::new();
         for (replica, has_bad_snapshot) in affected {
-            if let Some(damage) = in_logs.first().filter(|_| is_stuck(&replica, &mut stuck, timeout)) {
+            if let Some(damage) = in_logs().next().filter(|_| is_stuck(&replica, &mut stuck, timeout)) {
                 stop(&replica, damage);
             } else if has_bad_snapshot || replica.can_purge() {
                 due.push((replica, true));
@@ -114,8 +115,10 @@ pub(super) async fn repair(upkeep: Arc<DiskUpkeep>, set: Arc<ReplicaSet>) {
 }
 
 /// The known damage of a [`ReplicaSet`].
+#[derive(Default)]
 struct Findings {
-    in_logs: Vec<Damage>,
+    in_shared_log: Vec<Damage>,
+    in_own_logs: Vec<Damage>,
     in_snapshots: Vec<Damage>,
     /// The replicas that the damage affects, each with whether its own snapshot is damaged.
     affected: Vec<(LocalReplica, bool)>,
@@ -144,15 +147,15 @@ impl ReplicaSet {
 
     /// Collects the known damage of all stores. This may wait for the disk.
     fn damage(&self) -> Findings {
-        let in_logs: Vec<_> = self.shared.iter().flat_map(|files| files.damage()).collect();
-        let concerns_all = !in_logs.is_empty();
-        let mut found = Findings { in_logs, in_snapshots: Vec::new(), affected: Vec::new() };
+        let in_shared_log: Vec<_> = self.shared.iter().flat_map(|files| files.damage()).collect();
+        let concerns_all = !in_shared_log.is_empty();
+        let mut found = Findings { in_shared_log, ..Findings::default() };
         for replica in (self.replicas)() {
             let (log, snapshot) = (replica.stored.log.damage(), replica.stored.snapshot.damage());
             if concerns_all || !log.is_empty() || !snapshot.is_empty() {
                 found.affected.push((replica, !snapshot.is_empty()));
             }
-            found.in_logs.extend(log);
+            found.in_own_logs.extend(log);
             found.in_snapshots.extend(snapshot);
         }
         found

@@ -346,6 +346,19 @@ fn a_segment_with_damaged_garbage_is_evacuated() {
 }
 
 #[test]
+fn the_hook_sees_damage_once_and_before_the_rewriter_can() {
+    let (disk, manual) = start(&SMALL);
+    churn(&manual, &mut Writer::new(&manual.log, 2), 2);
+    damage(&disk, 2);
+    let ((sender, calls), scrubber) = (std::sync::mpsc::channel(), manual.log.scrubber());
+    manual.log.on_damage(move |it| sender.send((it.file.clone(), scrubber.damage())).unwrap());
+    for _ in 0..2 {
+        manual.log.scrubber().probe().unwrap();
+    }
+    assert_eq!(Vec::from_iter(calls.try_iter()), [(disk.names().remove(0), vec![])]);
+}
+
+#[test]
 fn a_failed_disk_or_a_missing_thread_reaches_every_group() {
     for cause in 0..3 {
         let (disk, mut manual) = start(&SMALL);
