@@ -38,6 +38,7 @@ const INVARIANTS: &[(&str, &str)] = &[
     ("store", "A store must accept every valid request."),
     ("garbled", "A damaged frame must be rejected, and an intact one accepted."),
     ("liveness", "Once faults have ended, the cluster must soon accept writes and reads again."),
+    ("bounded messages", "Old or repeated messages must not make the traffic grow without bound."),
     ("endless", "A simulation must end."),
 ];
 
