@@ -16,7 +16,6 @@ mod monitor;
 pub(crate) mod outvoted;
 mod own_files;
 pub(crate) mod owner;
-mod presence;
 mod quarantine;
 pub(crate) mod record;
 pub(crate) mod recovery;
@@ -46,7 +45,6 @@ pub(crate) use log::Log;
 pub use memory::MemoryStorage;
 use memory::Part;
 pub(crate) use monitor::Monitor;
-use presence::Presence;
 pub(crate) use quarantine::MAX_INCIDENTS;
 use scrub::Scrub;
 pub(crate) use snapshots::{Latest, Snapshots};
@@ -211,8 +209,7 @@ impl Stores {
         let mut context = self.context();
         match (self.openers.log.take(), &self.opened) {
             (Some(open), _) => {
-                let store = open(&mut context).map_err(StartError::Open)?;
-                let mut log = context.into_log(store);
+                let mut log = Log::custom(open(&mut context).map_err(StartError::Open)?, context.threads);
                 log.test_writes = Some(Box::new(test_write::TestWrites::new()));
                 Ok(log)
             }
@@ -243,8 +240,7 @@ impl Stores {
         let mut context = self.context();
         match (self.openers.snapshots.take(), &self.opened) {
             (Some(open), _) => {
-                let store = open(&mut context).map_err(StartError::Open)?;
-                Ok(context.into_snapshots(store)?)
+                Ok(Snapshots::new(open(&mut context).map_err(StartError::Open)?, context.threads))
             }
             (None, Opened::Memory(disk)) => {
                 let mut snapshots = Snapshots::new(Box::new(disk.clone()), context.threads);
@@ -278,26 +274,8 @@ impl StoreContext {
         Self { directory, threads: Threads::default(), names: Mutex::default() }
     }
 
-    fn presence(&self) -> Presence {
-        let names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
-        let paths = self.directory.iter().flat_map(|directory| names.iter().map(|name| directory.join(name)));
-        Presence::new(paths.collect())
-    }
-
-    /// Wraps the custom log that was opened with this context.
-    fn into_log(self, store: Box<dyn LogStore + Send>) -> Log {
-        Log::custom(store, self.presence(), self.threads)
-    }
-
-    /// Wraps the custom snapshot store that was opened with this context.
-    fn into_snapshots(self, store: Box<dyn SnapshotStore + Send>) -> Result<Snapshots, StoreError> {
-        Snapshots::custom(store, self.presence(), self.threads)
-    }
-
     /// A path in the data directory, which exists and is locked. `identity`, `log` and `snapshot` belong to the default stores, and `replica-state` to the
     /// application. The store of another group gets a directory of its own instead. The paths that it asks for are removed with its replica.
-    ///
-    /// If a store had files at these paths after its first durable write, and all of them are gone or empty, the node counts as damaged.
     ///
     /// # Errors
     /// If the node has a [`MemoryStorage`].

@@ -31,6 +31,7 @@ mod cell;
 mod host;
 #[cfg(feature = "memory")]
 mod mem;
+mod probe;
 pub mod snapshot;
 pub mod state;
 
@@ -45,6 +46,7 @@ use crate::log::{Entry, EntryKind, EntryRef, Span};
 pub use cell::{Cell, CellStore};
 #[cfg(feature = "memory")]
 pub use mem::MemLogStore;
+pub use probe::FileProbe;
 #[cfg(feature = "memory")]
 pub use snapshot::MemSnapshotStore;
 pub use snapshot::{SnapshotMeta, SnapshotStore};
@@ -451,6 +453,11 @@ pub trait LogStore {
         entries.iter().for_each(|entry| each(entry.into()));
         Ok(())
     }
+
+    /// Returns a probe for the store's files. The default suits a store without files. A wrapper should return the probe of its inner store.
+    fn file_probe(&self) -> Option<FileProbe> {
+        None
+    }
 }
 
 macro_rules! forward_log_store {
@@ -485,6 +492,9 @@ macro_rules! forward_log_store {
                 each: &mut dyn FnMut(EntryRef<'_>),
             ) -> Result<(), StoreError> {
                 (**self).visit(first, last, max_bytes, each)
+            }
+            fn file_probe(&self) -> Option<FileProbe> {
+                (**self).file_probe()
             }
         }
     )*};

@@ -14,8 +14,8 @@ use synod_transport::store::{HardState, LogStore, SnapshotStore, StoreError};
 use synod_wal::private;
 
 use super::databases::{erase, erase_only, orphan};
-use super::own_files::{ALL, LIST};
-use super::{Log, OpenError, Snapshots, StoreContext, quarantine};
+use super::own_files::ALL;
+use super::{Log, OpenError, Snapshots, StoreContext, Threads, quarantine};
 use crate::base::error::StartError;
 use crate::base::os;
 
@@ -23,6 +23,8 @@ pub(crate) const ROOT: &str = "groups-stores";
 const PARTS: [&str; 2] = [LOG, SNAPSHOTS];
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
+/// The file with the names that a store has asked for, each followed by a zero byte.
+const LIST: &str = ".synod-files";
 /// The hard state of a marked replica in the shared log. No protocol accepts it, so earlier releases don't run that replica.
 const MARK: &[u8] = b"in groups-stores";
 
@@ -51,8 +53,8 @@ impl CustomStores {
             // A crash has interrupted the first attempt.
             orphan(&directory).map_err(StoreError::from)?;
         }
-        let (store, context) = open(&self.log, &directory)?;
-        let mut log = context.into_log(store);
+        let (store, threads) = open(&self.log, &directory)?;
+        let mut log = Log::custom(store, threads);
         if !is_marked {
             // An empty hard state fits any protocol, and tells this log from one that was created again.
             log.write(Some(HardState::default()), None)?;
@@ -76,8 +78,7 @@ impl CustomStores {
         if shared.newest()?.is_some() || self.snapshots.is_none() && !directory.exists() {
             return Ok(shared);
         }
-        let (store, context) = open(&self.snapshots, &directory)?;
-        Ok(context.into_snapshots(store)?)
+        open(&self.snapshots, &directory).map(|(store, threads)| Snapshots::new(store, threads))
     }
 }
 
@@ -107,7 +108,7 @@ pub(super) fn keep(data: &Path, key: u64) -> io::Result<()> {
     PARTS.iter().map(|part| path(data, key, part)).filter(|it| it.exists()).try_for_each(|it| orphan(&it))
 }
 
-fn open<S: ?Sized>(opener: &Opener<S>, directory: &Path) -> Result<(Box<S>, StoreContext), StartError> {
+fn open<S: ?Sized>(opener: &Opener<S>, directory: &Path) -> Result<(Box<S>, Threads), StartError> {
     let missing = || {
         format!(
             "{} needs the `group_log_store` or `group_snapshot_store` that has written it",
@@ -125,7 +126,7 @@ fn open<S: ?Sized>(opener: &Opener<S>, directory: &Path) -> Result<(Box<S>, Stor
     if let Err(error) = write_list(directory, names) {
         tracing::warn!(%error, "cannot list the files in {}, so they may outlast their replica", directory.display());
     }
-    Ok((store, context))
+    Ok((store, context.threads))
 }
 
 /// The list needs no sync: without it the files are kept, and each start writes it again.

@@ -14,7 +14,6 @@ use tokio::sync::Notify;
 
 use super::Threads;
 use super::meter::LogMeter;
-use super::presence::Presence;
 use super::scrub::Integrity;
 use super::slow::{SlowSyncs, SyncTime};
 use super::test_write::TestWrites;
@@ -41,8 +40,6 @@ pub(crate) struct Log {
     pub(super) growth: Option<Arc<Growth>>,
     /// Only for a custom log of the default group. All others are in the data directory.
     pub(super) test_writes: Option<Box<TestWrites>>,
-    /// The paths of a custom log.
-    presence: Option<Presence>,
     /// Declared after `store`, which must be dropped first.
     pub(crate) threads: Threads,
     /// For a group's custom log: its part of the shared log. As long as that is open, the replica's files aren't removed.
@@ -63,18 +60,14 @@ impl Log {
             segments: Segments::default(),
             growth: None,
             test_writes: None,
-            presence: None,
             claim: None,
             threads,
         }
     }
 
-    pub(super) fn custom(store: Box<dyn LogStore + Send>, mut presence: Presence, threads: Threads) -> Self {
-        if store.summary().hard_state.is_some() {
-            presence.record();
-        }
-        let integrity = Integrity { scrubber: Some(presence.scrubber()), reports: None };
-        Self { integrity, presence: Some(presence), ..Self::new(store, 0, threads) }
+    pub(super) fn custom(store: Box<dyn LogStore + Send>, threads: Threads) -> Self {
+        let scrubber = store.file_probe().map(|probe| Arc::new(probe) as _);
+        Self { integrity: Integrity { scrubber, reports: None }, ..Self::new(store, 0, threads) }
     }
 
     pub(super) fn slowed(self, time: SyncTime) -> Self {
@@ -167,7 +160,6 @@ impl LogStore for Log {
                 None => self.store.poll_durable(cx),
             };
             let through = ready!(receipt)?.through().get();
-            self.presence.iter_mut().for_each(Presence::record);
             self.unsynced.take_if(|it| it.get() <= through);
             if self.test_writes.as_mut().is_some_and(|it| it.synced(WriteId::new(through))) {
                 self.meter.iter_mut().for_each(|meter| meter.synced(TEST_WRITE));

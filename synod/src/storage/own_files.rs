@@ -4,8 +4,6 @@ use std::ops::RangeInclusive;
 
 /// The name that stands for everything in a directory.
 pub(super) const ALL: &str = ".";
-/// The file with the names that a custom store has asked for, each followed by a zero byte.
-pub(super) const LIST: &str = ".synod-files";
 /// The length of the file numbers of log-structured stores, as in `000009.sst` and `MANIFEST-000005`.
 const NUMBER_DIGITS: RangeInclusive<usize> = 6..=7;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use synod_transport::ids::LogIndex;
-use synod_transport::store::StoreError;
+use synod_transport::store::{FileProbe, StoreError};
 use synod_wal::{Damage, Scrubber, WalError};
 use tokio::sync::Notify;
 
@@ -36,10 +36,25 @@ impl Scrub for Scrubber {
     }
 }
 
+/// For custom stores, which the node doesn't repair. So it lists no damage, and fails instead.
+impl Scrub for FileProbe {
+    fn step(&self, _: usize) -> Result<Option<u64>, WalError> {
+        self.check().map(|()| None).map_err(|error| WalError::Io {
+            what: "checking a custom store".to_owned(),
+            message: format!("{error}; put the file back, or replace this node"),
+            kind: std::io::ErrorKind::Other,
+        })
+    }
+
+    fn damage(&self) -> Vec<Damage> {
+        Vec::new()
+    }
+}
+
 /// What is known about the damage in one store.
 #[derive(Clone, Default)]
 pub(crate) struct Integrity {
-    /// `None` for one group's part of the shared log.
+    /// `None` for a custom store without a probe, and for one group's part of the shared log.
     pub(crate) scrubber: Option<Arc<dyn Scrub>>,
     /// Where the reads of a running replica report damage.
     pub(crate) reports: Option<Arc<Reports>>,

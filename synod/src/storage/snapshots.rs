@@ -11,7 +11,6 @@ use synod_wal::{FileSnapshotStore, GroupSnapshots};
 use tokio::time::Instant;
 
 use super::meter::record_snapshot;
-use super::presence::Presence;
 use super::scrub::{Integrity, Scrub};
 use super::{Threads, quarantine};
 
@@ -19,8 +18,6 @@ pub(crate) struct Snapshots {
     store: Store,
     pub(crate) max_bytes: u64,
     pub(crate) integrity: Integrity,
-    /// The paths of a custom store.
-    presence: Option<Presence>,
     /// Whether the latest snapshot is damaged, and was given to the quarantine.
     is_kept: bool,
     /// The length of the latest snapshot, and how much of that the next one hasn't written yet.
@@ -55,19 +52,8 @@ enum Store {
 
 impl Snapshots {
     pub(crate) fn new(store: Box<dyn SnapshotStore + Send>, threads: Threads) -> Self {
-        Self::of(Store::Other(store), None, threads)
-    }
-
-    pub(super) fn custom(
-        store: Box<dyn SnapshotStore + Send>,
-        mut presence: Presence,
-        threads: Threads,
-    ) -> Result<Self, StoreError> {
-        let snapshots = Self::of(Store::Other(store), Some(presence.scrubber()), threads);
-        if snapshots.newest()?.is_some() {
-            presence.record();
-        }
-        Ok(Self { presence: Some(presence), ..snapshots })
+        let scrubber = store.file_probe().map(|probe| Arc::new(probe) as _);
+        Self::of(Store::Other(store), scrubber, threads)
     }
 
     pub(super) fn in_files(store: FileSnapshotStore) -> Self {
@@ -86,7 +72,6 @@ impl Snapshots {
             store,
             max_bytes: u64::MAX,
             integrity,
-            presence: None,
             is_kept: false,
             len: 0,
             room: Arc::default(),
@@ -174,7 +159,6 @@ impl SnapshotStore for Snapshots {
         self.note_written(0);
         if installed.is_ok() {
             self.latest.set(at, len);
-            self.presence.iter_mut().for_each(Presence::record);
         }
         if installed.is_ok() && !self.labels.is_empty() {
             record_snapshot(&self.labels, len, self.begun.take());

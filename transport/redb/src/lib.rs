@@ -5,6 +5,7 @@
 mod database;
 mod error;
 mod options;
+mod probe;
 mod queue;
 mod space;
 mod store;

@@ -24,6 +24,7 @@ struct Shared {
     waits: AtomicBool,
     /// How long the last sync took, and when the current one began.
     syncs: Mutex<(Duration, Option<Instant>)>,
+    file_len: Mutex<u64>,
 }
 
 impl DiskStatus {
@@ -36,6 +37,11 @@ impl DiskStatus {
     pub fn sync_time(&self) -> Duration {
         let (last, begun) = *lock(&self.0.syncs);
         begun.map_or(last, |begun| begun.elapsed().max(last))
+    }
+
+    /// The length that the file should have at least. It isn't resized while this is locked.
+    pub(crate) fn file_len(&self) -> MutexGuard<'_, u64> {
+        lock(&self.0.file_len)
     }
 
     pub(crate) fn set_waits(&self, waits: bool) {
@@ -108,7 +114,12 @@ impl<B: StorageBackend> StorageBackend for Deferring<B> {
 
     /// Growing takes no space, except on file systems without sparse files. redb shrinks a file only right after a sync.
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
+        let mut expected = self.status.file_len();
+        // Growing a truncated file would hide the loss behind zeros.
+        if self.file.len()? < *expected {
+            return Err(io::Error::other("the file was truncated while the store was open"));
+        }
+        self.file.set_len(len).map(|()| *expected = len)
     }
 
     fn sync_data(&self, eventual: bool) -> io::Result<()> {

@@ -6,11 +6,12 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use synod_transport::ids::{LogIndex, WriteId};
 use synod_transport::log::Entry;
-use synod_transport::store::{Batch, Cell, CellStore, LogStore, LogSummary, Receipt, StoreError};
+use synod_transport::store::{Batch, Cell, CellStore, FileProbe, LogStore, LogSummary, Receipt, StoreError};
 
 use crate::database::{self, Database, VERSION};
 use crate::error::RedbError;
 use crate::options::Options;
+use crate::probe::OpenFile;
 use crate::queue::Queue;
 use crate::space::DiskStatus;
 
@@ -24,6 +25,8 @@ pub struct RedbStore {
     database: Arc<Database>,
     queue: Arc<Queue>,
     reported: WriteId,
+    /// `None` on a simulated disk.
+    file: Option<Arc<OpenFile>>,
 }
 
 impl RedbStore {
@@ -49,7 +52,10 @@ impl RedbStore {
         if let Some(found) = database::version(&database).map_err(failed)?.filter(|found| *found > VERSION) {
             return Err(RedbError::Newer { file: file.into(), found, supported: VERSION });
         }
-        Self::start(database, options, spawn).map_err(failed)
+        let opened = OpenFile::new(file, database.1.clone()).map_err(|error| failed(error.into()))?;
+        let mut store = Self::start(database, options, spawn).map_err(failed)?;
+        store.file = Some(opened);
+        Ok(store)
     }
 
     pub(crate) fn start(
@@ -63,7 +69,7 @@ impl RedbStore {
         let queue = Arc::new(Queue::new(summary, options.window_bytes));
         let thread = SyncThread { database: Some(Arc::clone(&database)), queue: Arc::clone(&queue) };
         spawn(Box::new(move || thread.run()));
-        Ok(Self { database, queue, reported: WriteId::ZERO })
+        Ok(Self { database, queue, reported: WriteId::ZERO, file: None })
     }
 
     /// Shows whether the disk is full or slow.
@@ -178,6 +184,10 @@ impl LogStore for RedbStore {
         }
         out.append(&mut found);
         Ok(())
+    }
+
+    fn file_probe(&self) -> Option<FileProbe> {
+        self.file.as_ref().map(OpenFile::probe)
     }
 }
 

@@ -239,3 +239,25 @@ fn a_new_database_is_private_to_its_owner_and_an_existing_one_keeps_its_permissi
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o640)).unwrap();
     assert_eq!(modes_after_use(), [0o640]);
 }
+
+#[cfg(unix)]
+#[test]
+fn the_probe_notices_a_missing_a_replaced_and_a_truncated_file_until_the_store_is_closed() {
+    let folder = tempfile::tempdir().unwrap();
+    let [file, aside] = ["store", "aside"].map(|name| folder.path().join(name));
+    let store = open(&file, &Options::default());
+    let probe = store.file_probe().unwrap();
+    let fails_with = |text: &str| assert!(probe.check().unwrap_err().to_string().contains(text));
+    std::fs::rename(&file, &aside).unwrap();
+    fails_with(file.to_str().unwrap());
+    std::fs::copy(&aside, &file).unwrap();
+    fails_with("replaced");
+    std::fs::rename(&aside, &file).unwrap();
+    probe.check().unwrap();
+    let len = file.metadata().unwrap().len();
+    std::fs::File::options().write(true).open(&file).unwrap().set_len(len - 1).unwrap();
+    fails_with("truncated");
+    drop(store);
+    std::fs::remove_file(&file).unwrap();
+    probe.check().unwrap();
+}

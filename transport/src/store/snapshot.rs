@@ -13,7 +13,7 @@ mod mem;
 
 use bytes::Bytes;
 
-use super::StoreError;
+use super::{FileProbe, StoreError};
 use crate::ids::Position;
 use crate::wire::{Reader, WireError, Writer};
 
@@ -123,6 +123,11 @@ pub trait SnapshotStore {
 
     /// Discards the snapshot that is being received.
     fn abandon(&mut self) -> Result<(), StoreError>;
+
+    /// Returns a probe for the store's files. The default suits a store without files. A wrapper should return the probe of its inner store.
+    fn file_probe(&self) -> Option<FileProbe> {
+        None
+    }
 }
 
 /// For drivers: stores a received chunk, and installs the snapshot if it is complete. Returns how many bytes are stored, which is

@@ -4,10 +4,12 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::{fmt, io};
 
+use synod_transport::store::{FileProbe, StoreError};
+
 use crate::device::segment_name;
 use crate::engine::Engine;
 use crate::error::{Damage, WalError};
-use crate::extents::unreadable;
+use crate::extents::{Extent, unreadable};
 use crate::files::{FileKind, Files};
 use crate::snapshot::installed::{HEAD, Installed};
 
@@ -65,6 +67,20 @@ impl Scrubber {
         Self { after_pass: Box::new(notify), ..self }
     }
 
+    /// Unlike [`probe`](Self::probe), this doesn't note what it finds. The store would then work around damage that nobody is going to repair.
+    pub(crate) fn into_file_probe(self) -> FileProbe {
+        FileProbe::new(move || {
+            let checked = match &self.target {
+                Target::Log(log) => {
+                    log.upgrade().map(|log| probe_log(&log, |_, it| Err(WalError::Corrupt(it))))
+                }
+                Target::Snapshot(it) => it.upgrade().map(|it| probe_snapshot(&it, |_, error| Err(error))),
+            };
+            checked.transpose().map_err(|error| StoreError::Damaged(error.to_string()))?;
+            self.damage().first().map_or(Ok(()), |damage| Err(StoreError::Damaged(damage.to_string())))
+        })
+    }
+
     /// Verifies about `max_bytes` more, and at least one record. On Linux, it evicts them from the page cache first. Returns how many
     /// bytes it has read, or `None` at the end of a pass. The next call begins another one then. This blocks.
     ///
@@ -92,8 +108,18 @@ impl Scrubber {
     /// [`WalError::Io`] if the store's directory is gone, or a file can't be read for a reason that isn't [`damage`](Self::damage).
     pub fn probe(&self) -> Result<(), WalError> {
         match &self.target {
-            Target::Log(log) => log.upgrade().map_or(Ok(()), |log| probe_log(&log))?,
-            Target::Snapshot(it) => it.upgrade().map_or(Ok(()), |it| probe_snapshot(&it))?,
+            Target::Log(log) => log.upgrade().map_or(Ok(()), |log| {
+                probe_log(&log, |segment, damage| {
+                    log.note_damage(segment, damage);
+                    Ok(())
+                })
+            })?,
+            Target::Snapshot(it) => it.upgrade().map_or(Ok(()), |it| {
+                probe_snapshot(&it, |snapshot, error| {
+                    snapshot.note(&error);
+                    Ok(())
+                })
+            })?,
         }
         (self.after_pass)();
         Ok(())
@@ -119,23 +145,41 @@ impl fmt::Debug for Scrubber {
     }
 }
 
-fn probe_log(log: &Engine) -> Result<(), WalError> {
+fn probe_log(log: &Engine, on_damage: impl Fn(u64, Damage) -> Result<(), WalError>) -> Result<(), WalError> {
     require_directory(&*log.files, &log.dir)?;
-    let segments = log.queue.with(|shared| Vec::from_iter(shared.extents.live.keys().copied()));
+    let segments = log.queue.with(|shared| Vec::from_iter(shared.extents.live.values().copied()));
     // The newest comes first, so that the repair of an older one doesn't write to a deleted file.
-    segments.into_iter().rev().try_for_each(|segment| step_log(log, &mut (segment, 0), PROBE_BYTES).map(drop))
+    segments.into_iter().rev().try_for_each(|extent| {
+        let segment = extent.head.sequence;
+        match verify_segment(log, &extent, 0, PROBE_BYTES) {
+            // It was purged in the meantime.
+            Err(_) if !log.queue.with(|shared| shared.extents.live.contains_key(&segment)) => Ok(()),
+            Err(WalError::Corrupt(damage)) => on_damage(segment, damage),
+            other => other.map(drop),
+        }
+    })
+}
+
+/// Returns the offset up to which it is verified.
+fn verify_segment(log: &Engine, extent: &Extent, from: usize, max_bytes: usize) -> Result<usize, WalError> {
+    let path = log.dir.join(segment_name(extent.head.sequence));
+    let file = log.files.open(&path).map_err(unreadable(&path, 0))?;
+    extent.verify((&path, &*file), from, max_bytes)
 }
 
 /// This reads nothing, because a node may have thousands of snapshots.
-fn probe_snapshot(latest: &Latest) -> Result<(), WalError> {
+fn probe_snapshot(
+    latest: &Latest,
+    on_damage: impl Fn(&Installed, WalError) -> Result<(), WalError>,
+) -> Result<(), WalError> {
     let opened = latest.lock().as_ref().map(|it| (Arc::clone(it), latest.files.open(&it.path)));
     let Some((snapshot, file)) = opened else { return Ok(()) };
     if let Some(dir) = snapshot.path.parent().filter(|_| file.is_err()) {
         require_directory(&*latest.files, dir)?;
     }
     let verified = file.map_err(unreadable(&snapshot.path, 0)).and_then(|file| snapshot.verify_len(&*file));
-    match verified.inspect_err(|error| snapshot.note(error)) {
-        Err(WalError::Corrupt(_)) => Ok(()),
+    match verified {
+        Err(error @ WalError::Corrupt(_)) => on_damage(&snapshot, error),
         other => other,
     }
 }
@@ -154,10 +198,8 @@ fn step_log(log: &Engine, cursor: &mut (u64, u64), max_bytes: usize) -> Result<O
     let Some(extent) = next else { return Ok(None) };
     let segment = extent.head.sequence;
     let from = usize::try_from(cursor.1).ok().filter(|_| segment == cursor.0).unwrap_or(0);
-    let path = log.dir.join(segment_name(segment));
     *cursor = (segment + 1, 0);
-    let file = log.files.open(&path).map_err(unreadable(&path, 0));
-    match file.and_then(|file| extent.verify((&path, &*file), from, max_bytes)) {
+    match verify_segment(log, &extent, from, max_bytes) {
         Ok(end) => {
             if end < extent.end {
                 *cursor = (segment, end as u64);

@@ -60,7 +60,7 @@ use std::task::{Context, Poll};
 
 use synod_transport::ids::{LogIndex, WriteId};
 use synod_transport::log::Entry;
-use synod_transport::store::{Batch, LogStore, LogSummary, Receipt, StoreError};
+use synod_transport::store::{Batch, FileProbe, LogStore, LogSummary, Receipt, StoreError};
 
 use crate::engine::{Counters, Engine};
 use crate::error::{Damage, WalError};
@@ -330,5 +330,9 @@ impl LogStore for GroupLog {
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
         self.shared.hub().read(self.key, (first, last), max_bytes, out)
+    }
+
+    fn file_probe(&self) -> Option<FileProbe> {
+        Some(self.shared.scrubber().into_file_probe())
     }
 }

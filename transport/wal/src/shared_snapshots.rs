@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use synod_transport::ids::Position;
-use synod_transport::store::{SnapshotMeta, SnapshotStore, StoreError};
+use synod_transport::store::{FileProbe, SnapshotMeta, SnapshotStore, StoreError};
 
 use crate::error::WalError;
 use crate::files::{Files, RealFiles, absolute, owned};
@@ -164,6 +164,10 @@ impl SnapshotStore for GroupSnapshots {
 
     fn abandon(&mut self) -> Result<(), StoreError> {
         self.store.abandon()
+    }
+
+    fn file_probe(&self) -> Option<FileProbe> {
+        self.store.file_probe()
     }
 }
 

@@ -22,8 +22,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use synod_transport::ids::Position;
-use synod_transport::store::StoreError;
 use synod_transport::store::snapshot::{SnapshotMeta, SnapshotStore, check_install, fresh_part};
+use synod_transport::store::{FileProbe, StoreError};
 
 use crate::error::{Damage, WalError, is_full};
 use crate::extents::unreadable;
@@ -362,6 +362,10 @@ impl SnapshotStore for FileSnapshotStore {
             removed.map_err(|error| self.fail(&error))?;
         }
         Ok(())
+    }
+
+    fn file_probe(&self) -> Option<FileProbe> {
+        Some(self.scrubber().into_file_probe())
     }
 }
 

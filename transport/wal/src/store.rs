@@ -4,7 +4,7 @@ use std::task::{Context, Poll};
 
 use synod_transport::ids::{LogIndex, WriteId};
 use synod_transport::log::Entry;
-use synod_transport::store::{Batch, LogStore, LogSummary, Receipt, StoreError};
+use synod_transport::store::{Batch, FileProbe, LogStore, LogSummary, Receipt, StoreError};
 
 use crate::engine::{Counters, Engine};
 use crate::error::WalError;
@@ -160,5 +160,9 @@ impl LogStore for WalStore {
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
         self.engine.read(first, last, max_bytes, out)
+    }
+
+    fn file_probe(&self) -> Option<FileProbe> {
+        Some(self.scrubber().into_file_probe())
     }
 }

@@ -4,10 +4,11 @@ use std::path::Path;
 
 use synod::membership::configuration::History;
 use synod::testing::MemoryNetwork;
+use synod::transport::store::MemLogStore;
 use synod::{Client, NodeBuilder, Protocol, Start};
 use synod_paxos::log::MultiPaxos;
 use synod_redb::{Options, RedbStore};
-use synod_wal::FileSnapshotStore;
+use synod_wal::{FileSnapshotStore, WalStore};
 
 use super::{all_grow_to, builder, eventually, name, settled_on};
 use crate::compose::{List, ListNode};
@@ -194,6 +195,55 @@ async fn no_node_can_stop_while_a_custom_store_of_another_has_lost_its_files() {
         std::fs::rename(hosts.path("aside"), &path).unwrap();
         eventually(async || can_stop(2).await.is_ok()).await;
     }
+    for node in nodes {
+        node.stop().await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn no_node_can_stop_while_a_custom_log_of_another_lacks_one_segment() {
+    let hosts = hosts();
+    let mut nodes = Vec::new();
+    for at in 0..3 {
+        let builder = plain(&hosts, at).log_store(|it| {
+            let options = synod_wal::Options { segment_bytes: 4096, ..synod_wal::Options::default() };
+            Ok(WalStore::open(it.path("own")?, &options, |work| it.spawn(work))?.0)
+        });
+        nodes.push(soon(builder.start(hosts.entry(at))).await.unwrap());
+    }
+    for _ in 0..100 {
+        nodes[2].call(&0).await.unwrap();
+    }
+    let can_stop = async |id| nodes[0].admin().can_stop(&[id]).await;
+    eventually(async || can_stop(2).await.is_ok()).await;
+
+    let files = hosts.path(2).join("own").read_dir().unwrap().map(|it| it.unwrap().path());
+    let segments = Vec::from_iter(files.filter(|it| it.extension().is_some_and(|it| it == "wal")));
+    assert!(segments.len() > 1, "{segments:?}");
+    std::fs::remove_file(segments.iter().min().unwrap()).unwrap();
+    assert_says(can_stop(2).await.unwrap_err(), "is missing");
+    can_stop(3).await.unwrap();
+    for node in nodes {
+        node.stop().await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn can_stop_counts_on_a_custom_log_that_has_emptied_its_spool() {
+    let hosts = hosts();
+    let mut nodes = Vec::new();
+    for at in 0..3 {
+        let builder = plain(&hosts, at).log_store(|it| {
+            std::fs::write(it.path("spool")?, "on its way to another host")?;
+            Ok(MemLogStore::new())
+        });
+        nodes.push(soon(builder.start(hosts.entry(at))).await.unwrap());
+    }
+    eventually(async || nodes[0].admin().can_stop(&[2]).await.is_ok()).await;
+    std::fs::remove_file(hosts.path(2).join("spool")).unwrap();
+    nodes[0].admin().can_stop(&[2]).await.unwrap();
     for node in nodes {
         node.stop().await;
     }
