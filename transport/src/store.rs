@@ -31,7 +31,6 @@ mod cell;
 mod host;
 #[cfg(feature = "memory")]
 mod mem;
-mod probe;
 pub mod snapshot;
 pub mod state;
 
@@ -44,14 +43,9 @@ use crate::ids::{LogIndex, Position, Term, WriteId};
 use crate::log::{Entry, EntryKind, EntryRef, Span};
 
 pub use cell::{Cell, CellStore};
-#[cfg(feature = "memory")]
-pub use mem::MemLogStore;
-pub use probe::FileProbe;
-#[cfg(feature = "memory")]
-pub use snapshot::MemSnapshotStore;
 pub use snapshot::{SnapshotMeta, SnapshotStore};
 #[cfg(feature = "memory")]
-pub use state::MemStateStore;
+pub use {mem::MemLogStore, snapshot::MemSnapshotStore, state::MemStateStore};
 
 /// A protocol's small durable state, such as Raft's term and vote. The store does not interpret it and always replaces it
 /// completely.
@@ -102,9 +96,7 @@ impl Default for HardState {
 impl fmt::Debug for HardState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("HardState(")?;
-        for byte in self.as_bytes() {
-            write!(f, "{byte:02x}")?;
-        }
+        self.as_bytes().iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
         f.write_str(")")
     }
 }
@@ -405,6 +397,12 @@ impl LogSummary {
         self
     }
 }
+
+/// Fails if a file of an open store is missing or truncated. A store can go on writing to a deleted file, so its receipts don't show that.
+///
+/// A node calls it on another thread: periodically, and before it lets another node stop. It may block, but should read little, because an
+/// operator or a shutdown may be waiting. It must not keep the store open, or report files that were removed after the store was closed.
+pub type FileProbe = Box<dyn Fn() -> Result<(), StoreError> + Send + Sync>;
 
 /// Stores a replicated log and the hard state.
 ///

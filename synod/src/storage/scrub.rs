@@ -39,9 +39,9 @@ impl Scrub for Scrubber {
 /// For custom stores, which the node doesn't repair. So it lists no damage, and fails instead.
 impl Scrub for FileProbe {
     fn step(&self, _: usize) -> Result<Option<u64>, WalError> {
-        self.check().map(|()| None).map_err(|error| WalError::Io {
+        self().map(|()| None).map_err(|error| WalError::Io {
             what: "checking a custom store".to_owned(),
-            message: format!("{error}; put the file back, or replace this node"),
+            message: format!("{error}; if the file is lost, replace this node"),
             kind: std::io::ErrorKind::Other,
         })
     }

@@ -26,7 +26,7 @@ impl OpenFile {
 
     pub(crate) fn probe(self: &Arc<Self>) -> FileProbe {
         let file = Arc::downgrade(self);
-        FileProbe::new(move || {
+        Box::new(move || {
             let Some(file) = file.upgrade() else { return Ok(()) };
             file.check().map_err(|error| StoreError::Damaged(format!("{}: {error}", file.path.display())))
         })

@@ -247,17 +247,17 @@ fn the_probe_notices_a_missing_a_replaced_and_a_truncated_file_until_the_store_i
     let [file, aside] = ["store", "aside"].map(|name| folder.path().join(name));
     let store = open(&file, &Options::default());
     let probe = store.file_probe().unwrap();
-    let fails_with = |text: &str| assert!(probe.check().unwrap_err().to_string().contains(text));
+    let fails_with = |text: &str| assert!(probe().unwrap_err().to_string().contains(text));
     std::fs::rename(&file, &aside).unwrap();
     fails_with(file.to_str().unwrap());
     std::fs::copy(&aside, &file).unwrap();
     fails_with("replaced");
     std::fs::rename(&aside, &file).unwrap();
-    probe.check().unwrap();
+    probe().unwrap();
     let len = file.metadata().unwrap().len();
     std::fs::File::options().write(true).open(&file).unwrap().set_len(len - 1).unwrap();
     fails_with("truncated");
     drop(store);
     std::fs::remove_file(&file).unwrap();
-    probe.check().unwrap();
+    probe().unwrap();
 }

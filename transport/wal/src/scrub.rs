@@ -69,7 +69,7 @@ impl Scrubber {
 
     /// Unlike [`probe`](Self::probe), this doesn't note what it finds. The store would then work around damage that nobody is going to repair.
     pub(crate) fn into_file_probe(self) -> FileProbe {
-        FileProbe::new(move || {
+        Box::new(move || {
             let checked = match &self.target {
                 Target::Log(log) => {
                     log.upgrade().map(|log| probe_log(&log, |_, it| Err(WalError::Corrupt(it))))
