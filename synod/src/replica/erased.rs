@@ -204,7 +204,7 @@ impl<A: App> AnyReplica for Replica<A> {
 /// The type of an application, as a value.
 #[derive(Clone, Copy)]
 pub(crate) struct AppType {
-    id: TypeId,
+    pub(crate) id: TypeId,
     /// `None` if the service isn't a [`Replica`] of this application.
     pub(crate) replica: fn(&AnyService) -> Option<&dyn AnyReplica>,
     /// See [`Replica::claim`].

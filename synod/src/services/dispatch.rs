@@ -110,7 +110,8 @@ impl Rpc for Services {
         if may_wait || self.check_replica().is_err() {
             return None;
         }
-        let mut batch = ProposedBatch::new(&*self.group, calls, |request| self.check_call(request));
+        let is_valid = calls.requests.are_valid_for(self.log.app.id);
+        let mut batch = ProposedBatch::new(&*self.group, calls, |request| self.check_call(request, is_valid));
         Some(Box::pin(poll_fn(move |cx| batch.poll_next(cx, &*self.group))))
     }
 }
@@ -126,15 +127,17 @@ impl Services {
         self.group.require_leader().map(drop)
     }
 
-    fn check_call(&self, request: &[u8]) -> Result<(), Response> {
+    fn check_call(&self, request: &[u8], is_valid: bool) -> Result<(), Response> {
         // Validate before proposing, because a replica that can't read an entry stalls.
-        (self.log.app.validate)(request).map_err(Response::Refused)?;
+        if !is_valid {
+            (self.log.app.validate)(request).map_err(Response::Refused)?;
+        }
         self.group.space.admit(|| (self.log.app.frees_space)(request))
     }
 
     async fn call(&self, owner: Option<String>, request: Bytes) -> Result<Response, Response> {
         self.check_replica()?;
-        self.check_call(&request)?;
+        self.check_call(&request, false)?;
         if self.group.versions.differ() {
             let needs = Needs {
                 request: &request,

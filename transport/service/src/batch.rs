@@ -9,6 +9,7 @@
 
 mod requests;
 
+use core::any::TypeId;
 use core::future::poll_fn;
 use core::mem::{replace, take};
 use core::ops::Range;
@@ -36,6 +37,8 @@ pub type Answers<'a> = BoxStream<'a, Vec<(usize, Option<Answer>)>>;
 #[derive(Debug)]
 pub struct NewCall<'a> {
     pub(crate) request: Request<'a>,
+    /// The application whose validation it is known to pass.
+    pub(crate) valid_for: Option<TypeId>,
     pub(crate) deadline: Instant,
     /// How many commands its client has in flight, with this one.
     pub(crate) in_flight: usize,
@@ -78,6 +81,8 @@ struct State {
     buffer: Vec<u8>,
     sealed: Option<Bytes>,
     places: Vec<Place>,
+    /// Invariant: that of every call so far, or else `None`.
+    valid_for: Option<TypeId>,
     /// Invariant: how many places are `Waiting`.
     waiting: usize,
     withdrawn: Vec<usize>,
@@ -116,7 +121,7 @@ impl<R: PartialEq> Batcher<R> {
                 return (Ticket { state, place }, None);
             }
         }
-        let mut state = State::default();
+        let mut state = State { valid_for: call.valid_for, ..State::default() };
         let (place, state) = (state.add(call), Arc::new(Mutex::new(state)));
         *open = Some((runtime, Arc::downgrade(&state)));
         (Ticket { state: Arc::clone(&state), place }, Some(Batch { state, sent: Vec::new() }))
@@ -165,6 +170,7 @@ impl Batch {
             buffer,
             self.sent.iter().map(|at| state.places.get(*at).map_or(0..0, |it| it.request.clone())),
         );
+        requests.valid_for = state.valid_for;
         requests
     }
 
@@ -249,6 +255,9 @@ impl State {
             return None;
         }
         call.request.append_to(&mut self.buffer);
+        if self.valid_for != call.valid_for {
+            self.valid_for = None;
+        }
         if at == 1 {
             // Others will probably follow, with similar requests. Growing step by step would copy them again and again.
             let expected = call.in_flight.min(MAX_CALLS);

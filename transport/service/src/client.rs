@@ -1,5 +1,6 @@
 //! A client that retries until it gets a reply, and whose commands still take effect only once.
 
+use core::any::TypeId;
 use core::fmt;
 use core::marker::PhantomData;
 use core::time::Duration;
@@ -13,7 +14,7 @@ use synod_transport::time::Instant;
 use crate::answer::Ask;
 use crate::app::App;
 use crate::cluster::{Cluster, retry};
-use crate::codec::{Format, MARK};
+use crate::codec::{CodecError, Format, MARK};
 use crate::connection::ClientSession;
 use crate::error::CallError;
 use crate::extension::Fence;
@@ -179,11 +180,15 @@ impl<A: App> Client<A> {
                 self.connection.wait_for_turn(&mut turn, deadline).await?;
             }
             let (format, attempt) = {
+                let mut is_plain = false;
                 let (format, command) = match self.connection.slots.format() {
-                    Some(Format::Cbor) => (Format::Cbor, encode(Format::Cbor, command)?),
+                    Some(format @ Format::Cbor) => {
+                        (format, or_refuse(format, format.encode_call(command, &mut is_plain))?)
+                    }
                     _ => Box::pin(self.encode(command, fence.is_some(), deadline)).await?,
                 };
-                (format, self.connection.begin(&turn.call(fence, (format, &command), deadline)?))
+                let valid_for = if is_plain { Some(TypeId::of::<A>()) } else { None };
+                (format, self.connection.begin(&turn.call(fence, (format, &command), valid_for, deadline)?))
             };
             let (reply, in_doubt) = attempt.await?;
             if let Some(outcome) = self.connection.finish(&mut turn, &reply, in_doubt)? {
@@ -273,8 +278,13 @@ impl<A> fmt::Debug for Client<A> {
 }
 
 fn encode<C: Serialize + DeserializeOwned>(format: Format, command: &C) -> Result<Vec<u8>, CallError> {
-    let refused = |error| CallError::Refused(format!("the command can't be sent: {}", format.advise(&error)));
-    format.encode_command(command).map_err(refused)
+    or_refuse(format, format.encode_command(command))
+}
+
+#[cfg_attr(not(debug_assertions), inline)]
+fn or_refuse(format: Format, encoded: Result<Vec<u8>, CodecError>) -> Result<Vec<u8>, CallError> {
+    encoded
+        .map_err(|error| CallError::Refused(format!("the command can't be sent: {}", format.advise(&error))))
 }
 
 fn reply_in<T: Serialize + DeserializeOwned>(

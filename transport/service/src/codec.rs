@@ -128,9 +128,18 @@ impl Format {
         self,
         command: &T,
     ) -> Result<Vec<u8>, CodecError> {
+        self.encode_call(command, &mut false)
+    }
+
+    /// The same. It sets `is_plain` if the check has also shown that [`decode`](Self::decode) accepts the bytes.
+    pub(crate) fn encode_call<T: Serialize + DeserializeOwned>(
+        self,
+        command: &T,
+        is_plain: &mut bool,
+    ) -> Result<Vec<u8>, CodecError> {
         let (bytes, read) = match self {
             Self::Postcard => self.draft(command, Limits::MESSAGE)?.read_back::<T>()?,
-            Self::Cbor => cbor::encode_command(command)?,
+            Self::Cbor => cbor::encode_command(command, is_plain)?,
         };
         // Compare the variants too, because two variants of an untagged enum can have the same encoding.
         if core::mem::discriminant(&read) != core::mem::discriminant(command) {

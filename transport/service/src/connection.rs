@@ -1,5 +1,6 @@
 //! The session that all clones of a client share. It handles commands and queries as bytes, so it doesn't depend on the application.
 
+use core::any::TypeId;
 use core::fmt;
 use core::pin::Pin;
 use core::task::{Context, Poll, ready};
@@ -262,6 +263,7 @@ impl Turn<'_> {
         &mut self,
         fence: Option<&'a [u8]>,
         (format, command): (Format, &'a [u8]),
+        valid_for: Option<TypeId>,
         deadline: Instant,
     ) -> Result<NewCall<'a>, CallError> {
         let Some(Permit { slot: Some(reserved), in_flight, .. }) = &mut self.permit else {
@@ -270,7 +272,7 @@ impl Turn<'_> {
         reserved.number = FIRST_NUMBER.max(reserved.number + 1);
         let Slot { session: client, slot, number } = *reserved;
         let request = Request::Call(Call { client, slot, number, fence, format, command });
-        Ok(NewCall { request, deadline, in_flight: *in_flight })
+        Ok(NewCall { request, valid_for, deadline, in_flight: *in_flight })
     }
 }
 

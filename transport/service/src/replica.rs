@@ -267,13 +267,19 @@ impl<A: App> Replica<A> {
                 };
                 let is_admitted =
                     fence.map_or(Ok(true), |fence| self.extension.get().map(|it| it.admits(fence)))?;
-                self.sessions.once(index, (client, slot, number), outcome, |outcome| {
-                    if is_admitted {
-                        return self.executor.run(command, (format, self.format), outcome).map(drop);
-                    }
-                    *outcome = fenced();
-                    Ok(())
-                })
+                self.sessions.once(
+                    index,
+                    (client, slot, number),
+                    outcome,
+                    #[cfg_attr(not(debug_assertions), inline(always))]
+                    |outcome| {
+                        if is_admitted {
+                            return self.executor.run(command, (format, self.format), outcome).map(drop);
+                        }
+                        *outcome = fenced();
+                        Ok(())
+                    },
+                )
             }
             Request::Plain(format, command) => {
                 let command = self.executor.read(index, format, command, true)?;

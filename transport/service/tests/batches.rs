@@ -1,5 +1,7 @@
 //! Each command of a batch keeps its own outcome. The tests poll all futures by hand.
 
+use std::any::TypeId;
+use std::collections::HashSet;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -9,8 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_core::Stream;
 use futures_core::future::BoxFuture;
-use synod_service::internal::{Answers, Batcher, NewCall, Requests, Ticket, Withdrawals};
-use synod_service::{Answer, Ask, CallError, Client, Cluster, Replica};
+use serde::{Deserialize, Serialize};
+use synod_service::internal::{Answers, Batcher, ClientSession, NewCall, Requests, Ticket, Withdrawals};
+use synod_service::{Answer, App, Ask, CallError, Client, Cluster, Replica};
 use synod_transport::service::Service as _;
 use synod_transport::time::Instant;
 
@@ -26,6 +29,7 @@ struct Leader {
     received: Vec<Bytes>,
     answers: Vec<(usize, Option<Answer>)>,
     withdrawals: Option<Withdrawals>,
+    last_batch: Requests,
     /// The answer to a command that comes alone. `None` executes it.
     alone: Option<Answer>,
 }
@@ -81,6 +85,7 @@ impl Cluster for Link {
         let send = move |requests: &Requests, withdrawals: &Withdrawals| -> Option<Answers<'static>> {
             link.leader().received.extend(requests.iter().map(Bytes::copy_from_slice));
             link.leader().withdrawals = Some(withdrawals.clone());
+            link.leader().last_batch = requests.clone();
             Some(Box::pin(link))
         };
         if let Some(batch) = new {
@@ -115,6 +120,7 @@ impl Callers {
             received,
             answers,
             withdrawals: None,
+            last_batch: Requests::default(),
             alone: None,
         };
         leader.execute(Replica::<Sum>::migration());
@@ -212,4 +218,41 @@ pub(crate) fn each_command_keeps_its_timeout_and_the_batch_ends_with_its_last_ca
     callers.calls[2] = None;
     callers.run(0);
     assert!(callers.link.leader().tasks.is_empty());
+}
+
+/// Reading a set may drop elements, so only a full validation can accept it.
+#[derive(Clone, Serialize, Deserialize)]
+struct Sets;
+
+impl App for Sets {
+    type Command = HashSet<u32>;
+    type Reply = ();
+
+    fn apply(&mut self, _: HashSet<u32>, _index: u64) {}
+}
+
+#[test]
+pub(crate) fn a_batch_skips_validation_only_for_the_application_that_has_decoded_all_its_commands() {
+    let valid_for = |numbers: &[u64], sets: &[&[u32]]| {
+        let mut callers = Callers::new();
+        callers.run(0);
+        let session = ClientSession::new(Arc::new(callers.link.clone()));
+        let (sum, other) = (&Client::<Sum>::on(Arc::clone(&session)), &Client::<Sets>::on(session));
+        let add = |number| -> BoxFuture<'_, _> { Box::pin(async move { sum.call(&number).await.map(drop) }) };
+        assert_eq!(poll(&mut add(0)), Poll::Ready(Ok(())));
+        callers.link.leader().alone = Some(Answer::NotDone("busy".to_owned()));
+        let mut calls = Vec::from_iter([&0].into_iter().chain(numbers).copied().map(add));
+        for set in sets {
+            calls.push(Box::pin(async { other.call(&set.iter().copied().collect()).await }));
+        }
+        assert!(calls.iter_mut().all(|call| poll(call).is_pending()));
+        callers.run(0);
+        let batch = callers.link.leader().last_batch.clone();
+        assert_eq!(batch.len(), numbers.len() + sets.len());
+        [TypeId::of::<Sum>(), TypeId::of::<Sets>()].map(|app| batch.are_valid_for(app))
+    };
+    assert_eq!(valid_for(&[1, 2], &[]), [true, false]);
+    assert_eq!(valid_for(&[], &[&[], &[]]), [false, true]);
+    assert_eq!(valid_for(&[1], &[&[]]), [false, false]);
+    assert_eq!(valid_for(&[], &[&[], &[1, 2], &[]]), [false, false]);
 }

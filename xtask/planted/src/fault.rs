@@ -83,6 +83,10 @@ synod_plant::faults! {
     ShiftedAnswers = "shifted-answers" breaks "a cancelled command disturbs no other"
         edit("batch::deliver", "self.sent.get(at).copied()", "Some(at)");
 
+    /// Skips the validation of a batch if its first command needs none.
+    TrustFirstCall = "trust-first-call" breaks "only readable commands enter the log"
+        edit("batch::add", "self.valid_for != call.valid_for", "false");
+
     /// Ends a whole batch at its earliest deadline.
     SharedDeadline = "shared-deadline" breaks "each command keeps its timeout"
         edit("batch::expire", "place.deadline <= now", "true");

@@ -65,6 +65,9 @@ mod tests {
             Fault::SharedDeadline => {
                 batches::each_command_keeps_its_timeout_and_the_batch_ends_with_its_last_caller
             }
+            Fault::TrustFirstCall => {
+                batches::a_batch_skips_validation_only_for_the_application_that_has_decoded_all_its_commands
+            }
             Fault::TrustWrappers => formats::pieces::code_that_sees_a_whole_map_gets_the_whole_map,
             Fault::TrustKeys => formats::pieces::keys_of_different_pieces_must_not_become_equal,
             Fault::AllEqual => service::copies_that_differ_are_noticed,

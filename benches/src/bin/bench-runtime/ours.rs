@@ -38,7 +38,7 @@ pub(crate) async fn plain(fast_service: bool) -> Result<impl Cluster> {
 pub(crate) async fn typed() -> Result<impl Cluster> {
     // Its snapshots contain a reply for each caller, so they are rarer.
     let options =
-        Options { fast_service: true, snapshot_after_commands: 20 * SNAPSHOT_AFTER, ..Options::default() };
+        Options { fast_service: true, snapshot_after_commands: 10 * SNAPSHOT_AFTER, ..Options::default() };
     let nodes = Nodes::start(options, || Replica::new(ByteCount(0))).await?;
     nodes.leader.propose(Replica::<ByteCount>::migration()).await?;
     let local = Local {
@@ -189,7 +189,9 @@ impl synod_service::Cluster for Local {
 }
 
 fn propose_batch(leader: &Handle<Replica<ByteCount>>, requests: &Requests) -> Option<Answers<'static>> {
-    requests.iter().try_for_each(validate::<ByteCount>).ok()?;
+    if !requests.are_valid_for(std::any::TypeId::of::<ByteCount>()) {
+        requests.iter().try_for_each(validate::<ByteCount>).ok()?;
+    }
     let mut calls = propose_all(leader, &Vec::from_iter(requests.iter().enumerate()));
     let outcomes = stream::poll_fn(move |cx| calls.poll_next(cx));
     Some(outcomes.map(|some| some.into_iter().map(|(at, it)| (at, Some(answer(it)))).collect()).boxed())

@@ -1,5 +1,6 @@
 //! The requests of a batch stay in the buffers that they were written to or received in. A `Bytes` for each would count references in every layer.
 
+use core::any::TypeId;
 use core::ops::Range;
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ pub struct Requests {
     buffers: Vec<Bytes>,
     /// The buffer of each request, and its place there.
     parts: Vec<(usize, Range<usize>)>,
+    pub(super) valid_for: Option<TypeId>,
 }
 
 impl Requests {
@@ -17,6 +19,12 @@ impl Requests {
     pub fn extend(&mut self, buffer: Bytes, parts: impl IntoIterator<Item = Range<usize>>) {
         self.parts.extend(parts.into_iter().map(|part| (self.buffers.len(), part)));
         self.buffers.push(buffer);
+        self.valid_for = None;
+    }
+
+    /// Whether a client in this process has already decoded all of them as commands of this application. They need no further validation then.
+    pub fn are_valid_for(&self, app: TypeId) -> bool {
+        self.valid_for == Some(app)
     }
 
     /// How many requests there are.

@@ -18,7 +18,6 @@ mod tags;
 mod unread;
 mod write;
 
-use minicbor::Decoder;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -112,7 +111,7 @@ pub(super) fn decode_with<T: Serialize + DeserializeOwned>(
     renamed: &mut Vec<RenamedField>,
 ) -> Result<T, CodecError> {
     let mut doubts = Doubts::default();
-    let first = read::read_from(Decoder::new(bytes), limits.depth, origin, None, &mut doubts);
+    let first = read::read_from(bytes, limits.depth, origin, None, &mut doubts);
     if first.is_ok() && doubts.is_none() {
         return first;
     }
@@ -146,10 +145,18 @@ fn settle_doubts<T: Serialize + DeserializeOwned>(
 /// If a field has a one-way rename and may be absent, release d5204a4 ignores the written name. Such a field gets the name that `T` reads.
 pub(super) fn encode_command<T: Serialize + DeserializeOwned>(
     command: &T,
+    is_plain: &mut bool,
 ) -> Result<(Vec<u8>, T), CodecError> {
     let bytes = encode(command, Limits::MESSAGE)?;
-    let mut renamed = Vec::new();
-    let value = decode_with(&bytes, Limits::MESSAGE, Origin::SameTypes, true, &mut renamed)?;
+    let (mut doubts, mut renamed) = (Doubts::default(), Vec::new());
+    let first = read::read_from(bytes.as_slice(), Limits::MESSAGE.depth, Origin::Unknown, None, &mut doubts);
+    *is_plain = first.is_ok() && doubts.is_none();
+    let value = match *is_plain {
+        true => first,
+        false => {
+            settle_doubts((first, doubts), &bytes, (Limits::MESSAGE, Origin::SameTypes, true), &mut renamed)
+        }
+    }?;
     if renamed.is_empty() || read::read::<T>(&bytes, Limits::MESSAGE.depth, Origin::Unknown, None).is_err() {
         return Ok((bytes, value));
     }

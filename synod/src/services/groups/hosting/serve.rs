@@ -106,14 +106,18 @@ impl GroupHost {
         if may_wait || !admitted.fits {
             return None;
         }
-        let check = |request: &[u8]| self.check_call(&admitted.replica, request);
+        let is_valid = calls.requests.are_valid_for(admitted.replica.kind.app.id);
+        let check = |request: &[u8]| self.check_call(&admitted.replica, request, is_valid);
         let mut batch = ProposedBatch::new(&admitted.hosted(), calls, check);
         Some(Box::pin(poll_fn(move |cx| batch.poll_next(cx, &admitted.hosted()))))
     }
 
-    fn check_call(&self, replica: &GroupReplica, request: &[u8]) -> Result<(), Response> {
+    fn check_call(&self, replica: &GroupReplica, request: &[u8], is_valid: bool) -> Result<(), Response> {
         // Validate the command before it enters the log, because a replica that can't decode an entry stalls.
-        (replica.kind.app.validate)(request).map_err(|why| self.unknown_command(replica.key.group(), why))?;
+        if !is_valid {
+            (replica.kind.app.validate)(request)
+                .map_err(|why| self.unknown_command(replica.key.group(), why))?;
+        }
         if self.is_disk_full.load(Relaxed)
             && replica.local.leads()
             && !(replica.kind.app.frees_space)(request)
@@ -130,7 +134,7 @@ impl GroupHost {
         owner: Option<String>,
         request: Bytes,
     ) -> Result<Response, Response> {
-        self.check_call(replica, &request)?;
+        self.check_call(replica, &request, false)?;
         let _admitted = self.admit(replica, request.len())?;
         self.default.space.pace(self.election_timeout).await;
         let fenced = take_fence(&request);

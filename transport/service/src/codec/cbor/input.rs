@@ -22,6 +22,24 @@ const SCALAR_BYTES: usize = 32;
 /// The fields of a struct, or the variants of an enum.
 pub(super) type Names = &'static [&'static str];
 
+/// What an [`Input`] is made from. A slice is passed in registers, while a new `Decoder` would be copied from memory, which stalls the processor.
+pub(super) trait Source<'de> {
+    fn open(self) -> impl Input<'de>;
+}
+
+impl<'de> Source<'de> for &'de [u8] {
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn open(self) -> impl Input<'de> {
+        Decoder::new(self)
+    }
+}
+
+impl<'de> Source<'de> for &mut Window {
+    fn open(self) -> impl Input<'de> {
+        self
+    }
+}
+
 pub(super) trait Input<'de> {
     /// Consumes the head of the next item.
     fn head(&mut self) -> Read<Head>;

@@ -9,7 +9,6 @@ use core::num::Saturating;
 use core::ops::Range;
 use std::borrow::Cow;
 
-use minicbor::Decoder;
 use minicbor::data::Type;
 use serde::de::value::{
     BorrowedStrDeserializer, MapDeserializer, SeqDeserializer, StrDeserializer, U64Deserializer,
@@ -17,7 +16,7 @@ use serde::de::value::{
 use serde::de::{self, Deserialize, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 
 use super::head::{Head, Scalar};
-use super::input::{Input, Names, has_next};
+use super::input::{Input, Names, Source, has_next};
 use super::lost::Origin;
 use super::number::{Float, Number};
 use super::renames::{Expected, Renames};
@@ -67,20 +66,20 @@ pub(super) fn read<T: DeserializeOwned>(
     renames: Option<&Renames<'_>>,
 ) -> Read<(T, Doubts)> {
     let mut doubts = Doubts::default();
-    let value = read_from(Decoder::new(bytes), max_depth, origin, renames, &mut doubts)?;
+    let value = read_from(bytes, max_depth, origin, renames, &mut doubts)?;
     Ok((value, doubts))
 }
 
 #[inline]
 pub(super) fn read_from<'de, T: DeserializeOwned>(
-    input: impl Input<'de>,
+    source: impl Source<'de>,
     max_depth: usize,
     origin: Origin,
     renames: Option<&'de Renames<'de>>,
     doubts: &'de mut Doubts,
 ) -> Read<T> {
     let fields = Expected::default();
-    let mut reader = Reader { input, depth: 0, max_depth, origin, doubts, fields, renames };
+    let mut reader = Reader { input: source.open(), depth: 0, max_depth, origin, doubts, fields, renames };
     reader.input.ask_for(0, type_name::<T>());
     let value = T::deserialize(&mut reader)?;
     match reader.input.remaining() {
