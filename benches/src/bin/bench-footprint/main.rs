@@ -43,6 +43,9 @@ struct Args {
     /// Only the runs whose name contains one of these: `kv/small`, `kv/large`, `groups/small`, `groups/large` or `etcd/large`.
     #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
+    /// Only measures the small state, and compares nothing with a goal.
+    #[arg(long)]
+    page: bool,
     /// Also measures this program `etcd`.
     #[arg(long, value_name = "FILE")]
     etcd: Option<PathBuf>,
@@ -86,7 +89,7 @@ async fn main() -> Result<()> {
     ensure!(!runs.is_empty(), "no run has such a name");
     let mut misses = Vec::new();
     for (name, system, is_small) in runs {
-        let has_goals = !matches!(system, System::Etcd(_));
+        let has_goals = !args.page && !matches!(system, System::Etcd(_));
         let goals = run(&args, system, is_small).await.with_context(|| format!("in the run {name}"))?;
         for Goal { metric, bytes, limit } in goals.into_iter().filter(|it| has_goals && it.bytes > it.limit) {
             let (used, limit) = (number(bytes) / number(MIB), limit / MIB);
@@ -125,7 +128,7 @@ async fn run(args: &Args, system: System, is_small: bool) -> Result<Vec<Goal>> {
     let time = row.figure("time", begun.elapsed().as_secs_f64(), "s");
     print(&[mib(&row, "peak memory", memory), mib(&row, "peak disk", disk), time])?;
     let mut goals = vec![Goal { metric: "peak memory", bytes: memory, limit: MAX_MEMORY }];
-    if is_small {
+    if is_small || args.page {
         return Ok(goals);
     }
 

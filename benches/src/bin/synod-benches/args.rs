@@ -124,8 +124,8 @@ impl Name {
                  burst\nfits into a single millisecond, and `steady` takes ids without a pause."
             }
             Self::Footprint => {
-                "Footprint: three processes take 1 GiB of writes to 16 keys, and are killed in between. Then they store 200 MiB \
-                 and\ndelete them. Each figure is that of the process that uses most."
+                "Footprint: three processes take 1 GiB of writes to 16 keys, and are killed in between. A full run then stores 200 MiB \
+                 and\ndeletes them. Each figure is that of the process that uses most."
             }
             Self::Groups => {
                 "Many groups on three nodes. Idle ones: each figure is that of the process that uses most. Busy ones: one \
@@ -175,11 +175,14 @@ impl Name {
 
     /// The flags that all its programs get.
     pub(crate) fn flags(self, args: &Args) -> Vec<&str> {
-        use Name::{Cluster, Footprint, Locks, Node, Paxos, Sqlite};
+        use Name::{Cluster, Footprint, Groups, Large, Locks, Node, Paxos, Sqlite};
         let mut flags = match self {
             Paxos => vec!["--paxos"],
             // The other rows take long, and aren't on the page.
             Cluster if args.page => vec!["--only=puts/leader/", "--only=reads/leader/"],
+            Footprint if args.page => vec!["--page"],
+            Groups if args.page => vec!["--rows=of a Node"],
+            Large if args.page => vec!["--keys=10000000"],
             Locks if args.page => vec!["--clients=1", "--clients=256"],
             Node if args.page => vec!["--callers=4000"],
             Sqlite if args.page => vec!["--only=inserts"],

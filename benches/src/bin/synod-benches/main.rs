@@ -82,5 +82,5 @@ fn publish(name: Name, args: &Args, figures: &[Figure], baseline: &[Figure], is_
     notes.iter().for_each(|note| println!("{note}"));
     let report = report::html(name, &notes, figures, &baseline)?;
     xtask::write_file(&xtask::page_path(&format!("bench-{}", name.text()))?, &report)?;
-    if args.page { page::update(&name.text(), figures) } else { Ok(()) }
+    if args.page && is_whole { page::update(&name.text(), figures) } else { Ok(()) }
 }
