@@ -10,15 +10,13 @@ use std::time::{Duration, Instant};
 
 use criterion::{BatchSize, Bencher, BenchmarkId, Criterion, criterion_group, criterion_main};
 use synod_clock::bloom::BloomClock;
-use synod_clock::hybrid::{HybridClock, Keeper, KeeperOptions, Micros, Options, Timestamp};
+use synod_clock::hybrid::{HybridClock, Timestamp};
 use synod_clock::interval::{BoundedTime as _, Fixed};
 use synod_clock::itc::Stamp;
 use synod_clock::lamport::LamportClock;
-use synod_clock::ntp::{Client, ClientOptions};
 use synod_clock::source::{Clamped, Stopwatch, boot_ns, monotonic_ns, raw_ns, realtime, realtime_coarse};
 use synod_clock::vector::{DenseClock, Dot, Epoch, VectorClock};
 use synod_transport::rng::Rng;
-use synod_transport::store::MemStateStore;
 use synod_transport::time::{Coarse, System, TimeSource as _};
 
 fn hybrid(criterion: &mut Criterion) {
@@ -28,7 +26,11 @@ fn hybrid(criterion: &mut Criterion) {
     group.bench_function("now, two threads", |b| on_two_threads(b, || system.now().unwrap()));
     group.bench_function("now, coarse", |b| b.iter(|| coarse.now().unwrap()));
     group.bench_function("now, coarse, two threads", |b| on_two_threads(b, || coarse.now().unwrap()));
+    #[cfg(feature = "durable")]
     group.bench_function("now, durable", |b| {
+        use synod_clock::hybrid::{Keeper, KeeperOptions, Micros, Options};
+        use synod_transport::store::MemStateStore;
+
         let window = Duration::from_secs(600);
         let options = Options { max_lead: window, ..Options::default() };
         let clock = HybridClock::<_, Micros>::with_options(System, options);
@@ -143,8 +145,13 @@ fn physical(criterion: &mut Criterion) {
     group.bench_function("clamped", |b| b.iter(|| clamped.reading()));
     let fixed = Fixed::new(realtime, Duration::from_millis(1));
     group.bench_function("fixed bound", |b| b.iter(|| fixed.now().unwrap()));
-    let client = Client::new(ClientOptions::default(), 1, raw_ns(), realtime());
-    group.bench_function("ntp reading", |b| b.iter(|| client.reading(raw_ns())));
+    #[cfg(feature = "ntp")]
+    group.bench_function("ntp reading", |b| {
+        use synod_clock::ntp::{Client, ClientOptions};
+
+        let client = Client::new(ClientOptions::default(), 1, raw_ns(), realtime());
+        b.iter(|| client.reading(raw_ns()));
+    });
 }
 
 /// Wall time per operation, when two threads share the operations.

@@ -5,7 +5,8 @@
     reason = "criterion's macros generate no docs and take no errors"
 )]
 
-#[path = "../../../raft/benches/raft/cluster.rs"]
+// The file is a symbolic link, so that the package contains it. Git for Windows creates no links by default.
+#[cfg_attr(windows, path = "../../../raft/benches/raft/cluster.rs")]
 mod cluster;
 
 use std::hint::black_box;

@@ -155,6 +155,7 @@ fn main() {
     println!("{}", outcome.violation.map_or("all nodes agree".to_owned(), |it| it.to_string()));
 }
 
+#[cfg(test)] // The published package lacks `synod_slow`.
 #[synod_slow::slow]
 #[test]
 fn a_thousand_nodes_agree_on_the_newest_value() {

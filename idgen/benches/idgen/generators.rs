@@ -1,15 +1,9 @@
-//! `cargo bench -p synod-idgen`. Like the tests, this turns on `fast-rng`. `cargo xtask bench idgen` also measures the default
-//! features, and compares with other crates.
-#![allow(
-    missing_docs,
-    clippy::unwrap_used,
-    reason = "criterion's macros generate no docs and take no errors"
-)]
+//! The cases that need the feature `generators`.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use criterion::{Bencher, Criterion, Throughput, criterion_group, criterion_main};
+use criterion::{Bencher, Criterion, Throughput};
 use synod_idgen::generator::{Exhausted, Generator, Options};
 use synod_idgen::layout::Twitter;
 use synod_idgen::node::NodeId;
@@ -17,7 +11,12 @@ use synod_idgen::random::SystemRandom;
 use synod_idgen::ulid::{UlidGenerator, UlidOptions};
 use synod_idgen::uuid::{V7Generator, V7Options};
 use synod_idgen::wall::{Coarse, System, TimeSource};
-use synod_idgen::{Ksuid, Ulid, Uuid};
+
+pub(crate) fn bench(criterion: &mut Criterion) {
+    snowflake(criterion);
+    uuid(criterion);
+    ulid(criterion);
+}
 
 /// Borrows from later milliseconds, since a benchmark asks for more than 4096 ids in each. Generators of one node
 /// share their position, so each case has its own.
@@ -67,38 +66,18 @@ fn uuid(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("uuid");
     let system = V7Generator::new();
     let coarse = V7Generator::with(Coarse, SystemRandom, V7Options::default());
-    group.bench_function("new_v4", |b| b.iter(Uuid::new_v4));
-    group.bench_function("now_v7", |b| b.iter(Uuid::now_v7));
     group.bench_function("v7 generator", |b| b.iter(|| system.try_next().unwrap()));
     group.bench_function("v7 generator, two threads", |b| on_two_threads(b, || system.try_next().unwrap()));
     group.bench_function("v7 generator, coarse", |b| b.iter(|| coarse.try_next().unwrap()));
-    let text = "017f22e2-79b0-7cc3-98c4-dc0c0c07398f";
-    let id: Uuid = text.parse().unwrap();
-    group.bench_function("encode", |b| b.iter(|| black_box(id).to_hyphenated()));
-    group.bench_function("decode", |b| b.iter(|| black_box(text).parse::<Uuid>().unwrap()));
 }
 
 fn ulid(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("ulid");
     let system = UlidGenerator::new();
     let coarse = UlidGenerator::with(Coarse, SystemRandom, UlidOptions::default());
-    group.bench_function("new", |b| b.iter(Ulid::new));
     group.bench_function("generator", |b| b.iter(|| system.try_next().unwrap()));
     group.bench_function("generator, two threads", |b| on_two_threads(b, || system.try_next().unwrap()));
     group.bench_function("generator, coarse", |b| b.iter(|| coarse.try_next().unwrap()));
-    let text = "01ARZ3NDEKTSV4RRFFQ69G5FAV";
-    let id = Ulid::decode(text).unwrap();
-    group.bench_function("encode", |b| b.iter(|| black_box(id).encode()));
-    group.bench_function("decode", |b| b.iter(|| Ulid::decode(black_box(text)).unwrap()));
-}
-
-fn ksuid(criterion: &mut Criterion) {
-    let mut group = criterion.benchmark_group("ksuid");
-    group.bench_function("new", |b| b.iter(Ksuid::new));
-    let text = "0o5Fs0EELR0fUjHjbCnEtdUwQe3";
-    let id = Ksuid::decode(text).unwrap();
-    group.bench_function("encode", |b| b.iter(|| black_box(id).encode()));
-    group.bench_function("decode", |b| b.iter(|| Ksuid::decode(black_box(text)).unwrap()));
 }
 
 /// Wall time per operation, when two threads share the operations.
@@ -116,6 +95,3 @@ fn time_two_threads(run: impl Fn() + Sync) -> Duration {
     });
     start.elapsed()
 }
-
-criterion_group!(benches, snowflake, uuid, ulid, ksuid);
-criterion_main!(benches);

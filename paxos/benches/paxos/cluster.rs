@@ -1,0 +1,1 @@
+../../../raft/benches/raft/cluster.rs
