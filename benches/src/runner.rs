@@ -47,7 +47,6 @@ pub fn summarize(rounds: &[Figure]) -> Vec<Figure> {
         let value = match first.metric.as_str() {
             "errors" => values.iter().sum(),
             "log entries per command" => greatest(&values),
-            "longest call" => least(&values),
             _ => median(&values),
         };
         let rank = |percent| percentile(&values, percent).copied();
