@@ -3,28 +3,33 @@
 //! A stream produces responses only when its client has taken the last ones, and is their only source. So a progress notification can't
 //! overtake an event, and nothing piles up for a slow client.
 
+pub(crate) mod batch;
 pub(crate) mod hub;
 mod index;
+mod large;
+mod selection;
+#[cfg(test)]
+pub(crate) mod testing;
 mod watcher;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use prost::Message as _;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tonic::Status;
 
+use self::batch::{Batch, Update};
 use self::hub::Hub;
-use self::watcher::{BATCH_BYTES, Watcher};
+use self::watcher::{BATCH_BYTES, Read, Watcher};
 use crate::error::{NEEDS_USER, Refusal, USER_EMPTY};
 use crate::replica::Backend;
 use crate::store::Store;
 use crate::store::view::View;
 use crate::wire::log::Caller;
-use crate::wire::watch::{Event, Filter, WatchAction, WatchCreateRequest, WatchRequest, WatchResponse};
+use crate::wire::watch::{Filter, WatchAction, WatchCreateRequest, WatchRequest, WatchResponse};
 
 /// The id in a response that concerns no watcher, or all of them.
 const NO_WATCHER: i64 = -1;
@@ -52,7 +57,7 @@ struct WatchStream {
     owes_turn: bool,
     /// Authentication was enabled after the stream was opened without a user.
     needs_user: bool,
-    ready: VecDeque<WatchResponse>,
+    ready: VecDeque<Update>,
 }
 
 /// The responses continue after the last request, until the client goes away.
@@ -61,7 +66,7 @@ pub(crate) fn serve(
     hub: Arc<Hub>,
     caller: Arc<Caller>,
     requests: BoxStream<'static, Result<WatchRequest, Status>>,
-) -> BoxStream<'static, Result<WatchResponse, Status>> {
+) -> BoxStream<'static, Result<Update, Status>> {
     let period = replica.options.progress_interval;
     let mut ticks = interval_at(Instant::now() + period, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -72,13 +77,13 @@ pub(crate) fn serve(
                 return Ok(Some((response, (this, requests, ticks))));
             }
             if std::mem::take(&mut this.owes_turn) {
-                // Yield twice: at the first yield, tonic only sends the responses that it has gathered, and is polled again at once.
+                // Yield twice: at the first yield, the encoder only sends the responses that it has gathered, and is polled again at once.
                 yield_now().await;
                 yield_now().await;
             }
             tokio::select! {
                 Some(request) = requests.next() => this.handle(request?).await?,
-                () = this.wake.notified() => this.deliver(),
+                () = this.wake.notified() => this.deliver().await?,
                 _ = ticks.tick() => this.notify_quiet_watchers(),
             }
             if this.needs_user {
@@ -118,7 +123,7 @@ impl WatchStream {
             Some(WatchAction::Create(request)) => {
                 let view = |it: &Store| it.state.require_complete().map(|()| it.view());
                 let view = self.replica.read(self.replica.local().await, view).await??;
-                self.create(request, view);
+                self.create(&request, view);
             }
             Some(WatchAction::Cancel(request)) => self.cancel(request.watch_id),
             Some(WatchAction::Progress(_)) => self.owes_progress = true,
@@ -127,31 +132,28 @@ impl WatchStream {
         Ok(())
     }
 
-    fn create(&mut self, request: WatchCreateRequest, view: View) {
-        let (mut watcher, hub) = (Watcher::new(request), Arc::clone(&self.hub));
+    fn create(&mut self, request: &WatchCreateRequest, view: View) {
+        let mut watcher = Watcher::new(request, self.replica.options.max_request_bytes);
+        let hub = Arc::clone(&self.hub);
         let mut all = hub.lock();
-        let keys = watcher.keys();
+        let keys = watcher.selection.keys();
         let denial = view.accounts.rights(&self.caller).and_then(|it| it.read(keys.key, keys.end)).err();
-        if let Some(cancel_reason) =
-            denial.map(Refusal::as_reason).or_else(|| self.refusal(&watcher, all.count).map(str::to_owned))
+        if let Some(cancel_reason) = denial
+            .map(Refusal::as_reason)
+            .or_else(|| self.refusal(request, &watcher, all.count).map(str::to_owned))
         {
             let refusal = self.response(NO_WATCHER, view.history.revision);
-            return self.ready.push_back(WatchResponse {
-                created: true,
-                canceled: true,
-                cancel_reason,
-                ..refusal
-            });
+            return self.send(WatchResponse { created: true, canceled: true, cancel_reason, ..refusal });
         }
-        let mut id = watcher.request.watch_id;
+        let mut id = request.watch_id;
         if id == 0 {
             id = (self.next_id..).find(|it| !self.is_in_use(*it)).unwrap_or_default();
             self.next_id = id + 1;
         }
-        all.add((self.number, id), &watcher.request.key, &watcher.request.range_end, view);
+        all.add((self.number, id), &watcher.selection.key, &watcher.selection.range_end, view);
         hub.refresh();
         let revision = all.history.revision;
-        watcher.floor = all.history.compacted;
+        watcher.selection.floor = all.history.compacted;
         if all.history.is_from_lost_cluster(watcher.next) {
             watcher.next = 1;
         }
@@ -161,12 +163,17 @@ impl WatchStream {
             _ => {}
         }
         self.watchers.insert(id, watcher);
-        self.ready.push_back(WatchResponse { created: true, ..self.response(id, revision) });
+        self.send(WatchResponse { created: true, ..self.response(id, revision) });
     }
 
-    fn refusal(&self, watcher: &Watcher, watchers_of_node: usize) -> Option<&'static str> {
-        let WatchCreateRequest { key, range_end, watch_id, filters, .. } = &watcher.request;
-        Some(if watcher.keys().is_empty() {
+    fn refusal(
+        &self,
+        request: &WatchCreateRequest,
+        watcher: &Watcher,
+        watchers_of_node: usize,
+    ) -> Option<&'static str> {
+        let WatchCreateRequest { key, range_end, watch_id, filters, .. } = request;
+        Some(if watcher.selection.keys().is_empty() {
             "mvcc: watcher range is empty"
         } else if *watch_id != 0 && self.is_in_use(*watch_id) {
             "mvcc: duplicate watch ID provided on the WatchStream"
@@ -189,7 +196,7 @@ impl WatchStream {
         // The hub knows the revision only while the node has watchers.
         let known = self.hub.lock().history.revision;
         let Some(revision) = self.remove(id).or_else(|| self.compacted.remove(&id)) else { return };
-        self.ready.push_back(WatchResponse { canceled: true, ..self.response(id, revision.max(known)) });
+        self.send(WatchResponse { canceled: true, ..self.response(id, revision.max(known)) });
     }
 
     /// Cancels a watcher whose events are compacted. The response's header has no revision, so that the client doesn't resume from it.
@@ -199,102 +206,104 @@ impl WatchStream {
             self.compacted.pop_first();
         }
         self.compacted.insert(id, revision);
-        self.ready.push_back(WatchResponse { canceled: true, compact_revision, ..self.response(id, 0) });
+        self.send(WatchResponse { canceled: true, compact_revision, ..self.response(id, 0) });
     }
 
     /// Returns the current revision, if there was such a watcher.
     fn remove(&mut self, id: i64) -> Option<i64> {
         let (watcher, mut all) = (self.watchers.remove(&id)?, self.hub.lock());
         let revision = all.history.revision;
-        all.remove((self.number, id), &watcher.request.key);
+        all.remove((self.number, id), &watcher.selection.key);
         Some(revision)
     }
 
     /// Serves some of the watchers that are behind.
-    fn deliver(&mut self) {
-        let mut bytes = 0;
+    async fn deliver(&mut self) -> Result<(), Status> {
+        let mut bytes = 0usize;
         for _ in 0..WATCHERS_PER_TURN {
-            let Some(sent) = self.deliver_one() else { return };
-            bytes += sent;
+            let Some(sent) = self.deliver_one().await? else { return Ok(()) };
+            bytes = bytes.saturating_add(sent);
             if bytes >= BATCH_BYTES {
                 break;
             }
         }
         self.owes_turn = true;
         self.wake.notify_one();
+        Ok(())
     }
 
     /// Reads one batch of events for one watcher, and returns their bytes. `None` if no watcher is behind.
-    fn deliver_one(&mut self) -> Option<usize> {
-        let mut all = self.hub.lock();
-        let (id, missed_from) = all.take_behind((self.number, self.last_served))?;
-        let (history, blocks, accounts) =
-            (all.history.clone(), Arc::clone(&all.blocks), Arc::clone(&all.accounts));
-        drop(all);
-        let Some(watcher) = self.watchers.get_mut(&id) else { return Some(0) };
+    async fn deliver_one(&mut self) -> Result<Option<usize>, Status> {
+        let ((id, missed_from), history, blocks, accounts) = {
+            let mut all = self.hub.lock();
+            let Some(behind) = all.take_behind((self.number, self.last_served)) else { return Ok(None) };
+            (behind, all.history.clone(), Arc::clone(&all.blocks), Arc::clone(&all.accounts))
+        };
+        let Some(watcher) = self.watchers.get_mut(&id) else { return Ok(Some(0)) };
         (self.last_served, watcher.next) = (id, watcher.next.max(missed_from));
         // A watcher outlasts its token, but not its permission.
-        let keys = watcher.keys();
+        let keys = watcher.selection.keys();
         if let Err(denial) = accounts.rights_of(&self.caller.name).and_then(|it| it.read(keys.key, keys.end))
         {
             if denial == USER_EMPTY {
                 self.needs_user = true;
-                return None;
+                return Ok(None);
             }
             self.remove(id);
-            self.ready.push_back(WatchResponse {
+            self.send(WatchResponse {
                 canceled: true,
                 cancel_reason: denial.as_reason(),
                 ..self.response(id, 0)
             });
-            return Some(0);
+            return Ok(Some(0));
         }
-        let Some(events) = watcher.read(&history, &blocks) else {
-            self.cancel_compacted(id, history.compacted);
-            return Some(0);
+        let latest = history.revision;
+        let batch = match watcher.read(&history, &blocks) {
+            Read::Batch(batch) => batch,
+            Read::Large(revision) => {
+                // The box keeps the state of an idle stream small.
+                Box::pin(large::read(history, blocks, revision, watcher.selection.clone())).await?
+            }
+            Read::Compacted => {
+                self.cancel_compacted(id, history.compacted);
+                return Ok(Some(0));
+            }
         };
-        if watcher.next <= history.revision {
+        if watcher.next <= latest {
             self.hub.lock().set_behind((self.number, id), watcher.next);
         }
-        if events.is_empty() {
-            return Some(0);
-        }
-        watcher.is_quiet = false;
-        // Some clients resume after the revision in the header, so it must not be ahead of the events.
-        let through = watcher.next - 1;
-        let bytes = events.iter().map(Event::encoded_len).sum();
-        if watcher.request.fragment && bytes > self.replica.options.max_request_bytes {
-            self.send_fragments(id, through, events);
-        } else {
-            self.ready.push_back(WatchResponse { events, ..self.response(id, through) });
-        }
-        Some(bytes)
+        watcher.is_quiet &= batch.is_empty();
+        let next = watcher.next;
+        Ok(Some(self.send_batch(id, &batch, next)))
     }
 
-    fn send_fragments(&mut self, id: i64, revision: i64, events: Vec<Event>) {
-        let (mut response, mut bytes) = (self.response(id, revision), 0);
-        for event in events {
-            let length = event.encoded_len();
-            if bytes > 0 && bytes + length > self.replica.options.max_request_bytes {
-                let full = std::mem::replace(&mut response, self.response(id, revision));
-                let header = self.replica.header(event.kv.as_ref().map_or(0, |it| it.mod_revision - 1));
-                self.ready.push_back(WatchResponse { fragment: true, header, ..full });
-                bytes = 0;
-            }
-            bytes += length;
-            response.events.push(event);
+    /// Sends the events before the revision `next`, and returns their bytes.
+    fn send_batch(&mut self, id: i64, batch: &Arc<Batch>, next: i64) -> usize {
+        let mut bytes = 0usize;
+        for events in batch.fragments() {
+            let continued_at = events.continued_at();
+            // Some clients resume after the revision in the header, so it must not be ahead of the events.
+            let through = continued_at.unwrap_or(next) - 1;
+            let head = WatchResponse { fragment: continued_at.is_some(), ..self.response(id, through) };
+            bytes = bytes.saturating_add(events.bytes);
+            self.ready.push_back(Update { head, events });
         }
-        self.ready.push_back(response);
+        bytes
+    }
+
+    fn send(&mut self, response: WatchResponse) {
+        self.ready.push_back(response.into());
     }
 
     fn notify_quiet_watchers(&mut self) {
         let all = self.hub.lock();
         let revision = all.history.revision;
         for (id, watcher) in &mut self.watchers {
-            let is_due = std::mem::replace(&mut watcher.is_quiet, true) && watcher.request.progress_notify;
-            if is_due && watcher.request.start_revision <= revision && !all.is_behind((self.number, *id)) {
+            let is_due = std::mem::replace(&mut watcher.is_quiet, true) && watcher.progress_notify;
+            if is_due && watcher.start_revision <= revision && !all.is_behind((self.number, *id)) {
                 let header = self.replica.header(revision);
-                self.ready.push_back(WatchResponse { header, watch_id: *id, ..WatchResponse::default() });
+                self.ready
+                    .push_back(WatchResponse { header, watch_id: *id, ..WatchResponse::default() }.into());
             }
         }
     }
@@ -307,9 +316,9 @@ impl WatchStream {
         }
         let all = self.hub.lock();
         self.owes_progress = all.is_any_behind(self.number);
-        let latest_start = || self.watchers.values().map(|it| it.request.start_revision).max();
+        let latest_start = || self.watchers.values().map(|it| it.start_revision).max();
         if !self.owes_progress && latest_start().is_some_and(|start| start <= all.history.revision) {
-            self.ready.push_back(self.response(NO_WATCHER, all.history.revision));
+            self.ready.push_back(self.response(NO_WATCHER, all.history.revision).into());
         }
     }
 
@@ -321,7 +330,7 @@ impl WatchStream {
 impl Drop for WatchStream {
     fn drop(&mut self) {
         let mut all = self.hub.lock();
-        self.watchers.iter().for_each(|(id, it)| all.remove((self.number, *id), &it.request.key));
+        self.watchers.iter().for_each(|(id, it)| all.remove((self.number, *id), &it.selection.key));
         all.close(self.number);
     }
 }

@@ -7,6 +7,7 @@ mod decoders;
 mod embedded;
 mod import;
 mod keys;
+mod large_revisions;
 mod leases;
 mod lookups;
 mod members;

@@ -14,6 +14,7 @@ use crate::error::{
     ELECTION_NO_LEADER, ELECTION_NOT_LEADER, MISSING_LEADER_KEY, SESSION_EXPIRED, UNEXPECTED_REPLY,
 };
 use crate::store::range::directory;
+use crate::watch::batch::Update;
 use crate::wire::kv::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, Done, Header, KeyValue, PutRequest,
     RangeRequest, RangeResponse, RequestOp, Response, SortOrder, SortTarget, TxnRequest, TxnResponse,
@@ -154,11 +155,12 @@ impl Api {
     fn changes(self: Arc<Self>, key: Bytes, range_end: Bytes, after: Option<&Header>) -> Messages<i64> {
         let start_revision = after.map_or(0, |it| it.revision + 1);
         let create = WatchCreateRequest { key, range_end, start_revision, ..WatchCreateRequest::default() };
-        let revisions = self.watch(stream::iter([Ok(create.into())]).boxed()).and_then(async |it| match it {
-            _ if it.compact_revision != 0 => Err(crate::error::COMPACTED.into()),
-            _ if it.canceled => Err(crate::error::Refusal::from_reason(&it.cancel_reason)
-                .map_or_else(|| Status::resource_exhausted(it.cancel_reason), Status::from)),
-            _ => Ok(stream::iter(it.events.into_iter().filter_map(|event| Some(Ok(event.kv?.mod_revision))))),
+        let updates = self.watch(stream::iter([Ok(create.into())]).boxed());
+        let revisions = updates.and_then(async |Update { head, events }| match head {
+            _ if head.compact_revision != 0 => Err(crate::error::COMPACTED.into()),
+            _ if head.canceled => Err(crate::error::Refusal::from_reason(&head.cancel_reason)
+                .map_or_else(|| Status::resource_exhausted(head.cancel_reason), Status::from)),
+            _ => Ok(stream::iter(events.filter_map(|event| Some(Ok(event.kv?.mod_revision))))),
         });
         revisions.try_flatten().boxed()
     }

@@ -11,16 +11,17 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use super::lookups::Lookups;
-use super::outbox::Outbox;
+use super::outbox::{LONG_LINES_BYTES, Outbox};
 use super::tokens::Tokens;
 use crate::error::{Refusal, STOPPED};
 use crate::replica::Backend;
 use crate::store::Store;
 use crate::store::state::State;
+use crate::watch::batch::Update;
 use crate::watch::hub::Hub;
 use crate::wire::kv::Done;
 use crate::wire::log::{Caller, Change, Outcome};
-use crate::wire::watch::{WatchRequest, WatchResponse};
+use crate::wire::watch::WatchRequest;
 
 /// The release of etcd whose behaviour we have. Kubernetes chooses its features by it.
 pub(crate) const ETCD_VERSION: &str = "3.5.16";
@@ -49,6 +50,8 @@ pub(crate) struct Shared {
     /// The same for the hashes of passwords, which must not hold up reads.
     pub(super) hashing: Arc<Semaphore>,
     pub(super) snapshots: Arc<Semaphore>,
+    /// A permit for each byte that the gateway may buffer for long watch responses.
+    pub(crate) long_lines: Arc<Semaphore>,
 }
 
 impl Deref for Api {
@@ -80,6 +83,7 @@ impl Api {
             scans: Arc::new(Semaphore::new(cores)),
             hashing: Arc::new(Semaphore::new(cores)),
             snapshots: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
+            long_lines: Arc::new(Semaphore::new(LONG_LINES_BYTES)),
         };
         Self { shared: Arc::new(shared), caller: Arc::default() }
     }
@@ -119,7 +123,7 @@ impl Api {
         }
     }
 
-    pub(crate) fn watch(self: Arc<Self>, requests: Messages<WatchRequest>) -> Messages<WatchResponse> {
+    pub(crate) fn watch(self: Arc<Self>, requests: Messages<WatchRequest>) -> Messages<Update> {
         crate::watch::serve(
             Arc::clone(&self.replica),
             Arc::clone(&self.hub),

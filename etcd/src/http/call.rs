@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 
 use super::listing::Listing;
 use super::traffic::Counted;
-use super::{gateway, grpc};
+use super::{gateway, grpc, lines, updates};
 use crate::api::outbox::LARGE_BYTES;
 use crate::api::service::{Api, Health, Messages};
 use crate::error::{NO_LEADER, PERMISSION_DENIED, STOPPED};
@@ -120,12 +120,32 @@ impl Call {
         Q: Message + Json + Default + 'static,
         R: Message + Json + 'static,
     {
+        self.stream(method, Encoding::respond)
+    }
+
+    /// Like [`streaming`](Self::streaming), for responses that may have many events.
+    pub(super) fn watch(self) -> Responding {
+        let budget = Arc::clone(&self.api.long_lines);
+        self.stream(Api::watch, |encoding, responses| match encoding {
+            Encoding::Grpc => grpc::respond_encoded(updates::chunks(responses).boxed()),
+            Encoding::Json => {
+                let lines = responses.and_then(move |it| lines::chunks(it, Arc::clone(&budget)).map(Ok));
+                gateway::respond_in_lines(lines.map_ok(|chunks| chunks.map(Ok)).try_flatten())
+            }
+        })
+    }
+
+    fn stream<Q: Message + Json + Default + 'static, R: Send + 'static>(
+        self,
+        method: fn(Arc<Api>, Messages<Q>) -> Messages<R>,
+        respond: impl FnOnce(Encoding, Messages<R>) -> Response,
+    ) -> Responding {
         let Self { api, encoding, requires_leader, body, mut counted, .. } = self;
         let requests = encoding.requests(&api, Body::new(body));
         let responses = while_healthy(&api, requires_leader, method(Arc::clone(&api), requests));
         counted.set(Code::Ok);
         let responses = responses.inspect_err(move |error| counted.set(error.code()));
-        Box::pin(std::future::ready(encoding.respond(responses.boxed())))
+        Box::pin(std::future::ready(respond(encoding, responses.boxed())))
     }
 
     /// Sends an error. For JSON, it first reads the rest of the request: over HTTP/2, an earlier response resets the stream, and curl 7.88 then

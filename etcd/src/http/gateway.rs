@@ -7,7 +7,7 @@ use axum::body::{Body, BodyDataStream};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
-use futures_util::{Stream, StreamExt as _, stream};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
@@ -60,10 +60,18 @@ pub(super) fn respond_in_chunks(
 pub(super) fn respond<R: Json>(
     responses: impl Stream<Item = Result<R, Status>> + Send + 'static,
 ) -> Response {
-    let lines = responses.map(|response| {
-        let line =
-            response.map_or_else(|error| stream_error(&error), |it| json!({ "result": it.to_json(&[]) }));
-        Ok::<_, Infallible>(format!("{line}\n"))
+    respond_in_lines(responses.map_ok(|it| line(&it)))
+}
+
+pub(super) fn line(response: &impl Json) -> Bytes {
+    format!("{}\n", json!({ "result": response.to_json(&[]) })).into()
+}
+
+pub(super) fn respond_in_lines(
+    lines: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
+) -> Response {
+    let lines = lines.map(|it| {
+        Ok::<_, Infallible>(it.unwrap_or_else(|error| format!("{}\n", stream_error(&error)).into()))
     });
     ([(header::CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response()
 }

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
@@ -21,7 +21,7 @@ pub(crate) const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("applicati
 
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 /// A message follows a flag for compression, and its length in four bytes.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 
 /// Encodes and decodes with prost. Unlike tonic's own codec, it doesn't allocate 8 KiB for every message.
 pub(crate) struct Protobuf<T>(PhantomData<fn() -> T>);
@@ -115,12 +115,10 @@ pub(super) fn respond_once(message: &impl Message) -> Result<Response, Status> {
 }
 
 pub(super) fn put_prefix(data: &mut Vec<u8>, length: usize) -> Result<(), Status> {
+    let too_long = |_| Status::resource_exhausted("grpc: the response is longer than 4 GiB");
+    let length = length.try_into().map_err(too_long)?;
     data.put_u8(0);
-    data.put_u32(
-        length
-            .try_into()
-            .map_err(|_| Status::resource_exhausted("grpc: the response is longer than 4 GiB"))?,
-    );
+    data.put_u32(length);
     Ok(())
 }
 
@@ -128,7 +126,14 @@ pub(super) fn put_prefix(data: &mut Vec<u8>, length: usize) -> Result<(), Status
 pub(super) fn respond_in_chunks(
     chunks: impl Iterator<Item = Result<Bytes, Refusal>> + Unpin + Send + 'static,
 ) -> Response {
-    response(Body::new(OneMessage(Some(chunks))))
+    respond_encoded(stream::iter(chunks).map_err(Status::from))
+}
+
+/// The chunks are any number of messages with their prefixes.
+pub(super) fn respond_encoded(
+    chunks: impl Stream<Item = Result<Bytes, Status>> + Unpin + Send + 'static,
+) -> Response {
+    response(Body::new(Encoded(Some(chunks))))
 }
 
 fn response(body: Body) -> Response {
@@ -143,22 +148,26 @@ fn one_header(name: HeaderName, value: HeaderValue) -> HeaderMap {
     headers
 }
 
-/// The chunks of a message, and then the status.
-struct OneMessage<C>(Option<C>);
+/// The chunks of messages, and then the status.
+struct Encoded<C>(Option<C>);
 
-impl<C: Iterator<Item = Result<Bytes, Refusal>> + Unpin> hyper::body::Body for OneMessage<C> {
+impl<C: Stream<Item = Result<Bytes, Status>> + Unpin> hyper::body::Body for Encoded<C> {
     type Data = Bytes;
     type Error = Infallible;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
+        cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let trailers = match self.0.as_mut().map(Iterator::next) {
-            None => return Poll::Ready(None),
-            Some(Some(Ok(chunk))) => return Poll::Ready(Some(Ok(Frame::data(chunk)))),
-            Some(Some(Err(refusal))) => Status::from(refusal).into_http::<()>().into_parts().0.headers,
-            Some(None) => one_header(STATUS, const { HeaderValue::from_static("0") }),
+        let Some(chunks) = &mut self.0 else { return Poll::Ready(None) };
+        let trailers = match ready!(chunks.poll_next_unpin(cx)) {
+            Some(Ok(chunk)) => return Poll::Ready(Some(Ok(Frame::data(chunk)))),
+            Some(Err(error)) => {
+                let mut trailers = error.into_http::<()>().into_parts().0.headers;
+                trailers.remove(header::CONTENT_TYPE);
+                trailers
+            }
+            None => one_header(STATUS, const { HeaderValue::from_static("0") }),
         };
         self.0 = None;
         Poll::Ready(Some(Ok(Frame::trailers(trailers))))

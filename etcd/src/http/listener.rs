@@ -134,6 +134,8 @@ pub(crate) async fn requests(
 
 fn settings(executor: Executor) -> auto::Builder<Executor> {
     let mut http = auto::Builder::new(executor);
+    // Otherwise hyper copies each chunk into a buffer that never shrinks.
+    http.http1().writev(true);
     http.http1().timer(TokioTimer::new()).header_read_timeout(SILENCE);
     // The pings end the watches of clients that have vanished.
     http.http2().timer(TokioTimer::new()).keep_alive_interval(SILENCE).max_concurrent_streams(MAX_STREAMS);

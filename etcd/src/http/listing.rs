@@ -11,7 +11,7 @@ use crate::error::Refusal;
 use crate::wire::json::Json;
 use crate::wire::kv::{KeyValue, Response, ResponseOp};
 
-const CHUNK_BYTES: usize = 32 << 10;
+pub(super) const CHUNK_BYTES: usize = 32 << 10;
 /// About what hyper buffers for a response, besides one chunk.
 const BUFFERED_BYTES: usize = 400 << 10;
 

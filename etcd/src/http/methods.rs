@@ -43,7 +43,7 @@ pub(super) const METHODS: &[Method] = methods! {
         Compact "kv/compaction": Client, |it| it.unary(Api::compact);
     }
     "etcdserverpb.Watch" {
-        Watch "watch": ReadOnly, |it| it.streaming(Api::watch);
+        Watch "watch": ReadOnly, Call::watch;
     }
     "etcdserverpb.Lease" {
         LeaseGrant "lease/grant": Client, |it| it.unary(Api::lease_grant);

@@ -70,10 +70,19 @@ impl History {
     }
 
     /// The key as it was at a revision, given one of its records that is at least as recent.
-    pub(crate) fn at<'a>(&'a self, mut record: &'a KeyVersion, revision: i64) -> Option<&'a KeyValue> {
-        while record.kv.mod_revision > revision {
-            record = self.records.get(&record.previous)?;
+    pub(crate) fn at<'a>(&'a self, record: &'a KeyVersion, revision: i64) -> Option<&'a KeyValue> {
+        if record.kv.mod_revision > revision {
+            return self.before(record, revision + 1).map(|it| &it.kv);
         }
         Some(&record.kv).filter(|kv| !kv.is_deletion())
+    }
+
+    /// The key's version just before a revision, given one of its records from that revision or a later one.
+    pub(crate) fn before(&self, record: &KeyVersion, revision: i64) -> Option<&Arc<KeyVersion>> {
+        let mut earlier = self.records.get(&record.previous)?;
+        while earlier.kv.mod_revision >= revision {
+            earlier = self.records.get(&earlier.previous)?;
+        }
+        Some(earlier).filter(|it| !it.kv.is_deletion())
     }
 }

@@ -4,8 +4,10 @@
 //! only a binary search there. Writes pay nothing for this.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use super::batch::Batch;
+use super::selection::Selection;
 use crate::store::history::{History, KeyVersion, Position};
 use crate::store::range::KeyRange;
 
@@ -14,9 +16,17 @@ const BLOCK_RECORDS: [u16; 2] = [4096, 128];
 /// A search in a block takes about as long as reading this many records.
 const SEARCH_EFFORT: usize = 32;
 
-/// The blocks that watchers have passed, by their first position and size. It keeps their records alive, so it must be dropped after a sweep.
+/// What the watchers of a history share. It keeps records alive, so it must be dropped after a sweep.
 #[derive(Default)]
-pub(super) struct Index(Mutex<HashMap<(Position, u16), Arc<Block>>>);
+pub(super) struct Index {
+    /// The blocks that watchers have passed, by their first position and size.
+    blocks: Mutex<HashMap<(Position, u16), Arc<Block>>>,
+    /// The read of a large revision holds this lock.
+    pub(super) large: Arc<tokio::sync::Mutex<Batches>>,
+}
+
+/// The batches of large revisions that clients are still reading.
+type Batches = HashMap<(i64, Selection), Weak<Batch>>;
 
 struct Block {
     by_key: Vec<Arc<KeyVersion>>,
@@ -30,7 +40,7 @@ impl Index {
         &self,
         history: &History,
         (revision, keys): (i64, KeyRange<'_>),
-        mut visit: impl FnMut(&KeyVersion, usize) -> bool,
+        mut visit: impl FnMut(&Arc<KeyVersion>, usize) -> bool,
     ) -> bool {
         let (mut records, mut effort) = (history.from((revision, 0)), 0);
         while let Some(record) = records.next() {
@@ -50,7 +60,7 @@ impl Index {
 
     /// The other records of the largest complete block that begins with `first`, if any.
     fn block(&self, history: &History, first: &KeyVersion, effort: &mut usize) -> Option<Arc<Block>> {
-        let is_complete = |end| history.since(history.revision).next().is_some_and(|it| it.sequence >= end);
+        let is_complete = |end| history.from((history.revision, end)).next().is_some();
         let fits = |size: u64| first.sequence % size == 0 && is_complete(first.sequence + size);
         let size = BLOCK_RECORDS.into_iter().find(|it| fits((*it).into()))?;
         let id = (first.position(), size);
@@ -66,14 +76,14 @@ impl Index {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<(Position, u16), Arc<Block>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Block {
-    fn find(&self, keys: KeyRange<'_>) -> Vec<&KeyVersion> {
+    fn find(&self, keys: KeyRange<'_>) -> Vec<&Arc<KeyVersion>> {
         let from_first = self.by_key.iter().skip(self.by_key.partition_point(|it| it.kv.key < keys.key));
-        let mut found = Vec::from_iter(from_first.map(|it| &**it).take_while(|it| keys.contains(&it.kv.key)));
+        let mut found = Vec::from_iter(from_first.take_while(|it| keys.contains(&it.kv.key)));
         found.sort_unstable_by_key(|it| it.position());
         found
     }

@@ -1,72 +1,86 @@
-//! One watcher: which events it wants, and how far it has got.
+//! One watcher, and how far it has got.
 
-use bytes::Bytes;
-use prost::Message as _;
+use std::sync::Arc;
 
+use super::batch::Batch;
 use super::index::Index;
-use crate::store::history::{History, KeyVersion};
-use crate::store::range::KeyRange;
-use crate::wire::watch::{Event, EventType, Filter, WatchCreateRequest};
+use super::selection::Selection;
+use crate::store::history::History;
+use crate::wire::watch::WatchCreateRequest;
 
-/// A response ends with the first revision that exceeds one of these. A revision is never split, except into fragments.
+/// A batch ends with the first revision that exceeds one of these. A revision that exceeds one by itself, before its last record, is *large*.
 pub(super) const BATCH_BYTES: usize = 256 << 10;
 const BATCH_RECORDS: usize = 8192;
 
 pub(super) struct Watcher {
-    pub(super) request: WatchCreateRequest,
+    pub(super) selection: Selection,
+    pub(super) start_revision: i64,
     /// The watcher has got all its events before this revision.
     pub(super) next: i64,
-    /// The compacted revision at its creation. Earlier values are never shown, even if they are still in memory.
-    pub(super) floor: i64,
+    pub(super) progress_notify: bool,
     /// Whether it has had no event since the last periodic progress notification was due.
     pub(super) is_quiet: bool,
 }
 
+pub(super) enum Read {
+    /// It may be empty.
+    Batch(Arc<Batch>),
+    /// The watcher has moved past this large revision, which the caller must read.
+    Large(i64),
+    /// Some events are lost to a compaction.
+    Compacted,
+}
+
+/// How far a read has got.
+#[derive(Clone, Copy, Default)]
+struct Cost {
+    bytes: usize,
+    records: usize,
+}
+
 impl Watcher {
-    pub(super) fn new(mut request: WatchCreateRequest) -> Self {
-        // An empty key means the smallest one. The keys are copied, so that they don't keep the connection's buffer alive.
-        request.key = Bytes::copy_from_slice(if request.key.is_empty() { &[0] } else { &request.key });
-        request.range_end = Bytes::copy_from_slice(&request.range_end);
-        Self { next: request.start_revision, floor: 0, is_quiet: true, request }
+    pub(super) fn new(request: &WatchCreateRequest, fragment_bytes: usize) -> Self {
+        let selection = Selection::new(request, fragment_bytes);
+        let &WatchCreateRequest { start_revision, progress_notify, .. } = request;
+        Self { selection, start_revision, next: start_revision, progress_notify, is_quiet: true }
     }
 
-    pub(super) fn keys(&self) -> KeyRange<'_> {
-        KeyRange::new(&self.request.key, &self.request.range_end)
-    }
-
-    /// The next events, which may be none. `None` if some are lost to a compaction.
-    pub(super) fn read(&mut self, history: &History, index: &Index) -> Option<Vec<Event>> {
-        if self.next < history.swept.max(self.floor) {
-            return None;
+    /// Reads the next events with a bounded effort.
+    pub(super) fn read(&mut self, history: &History, index: &Index) -> Read {
+        if self.next < history.swept.max(self.selection.floor) {
+            return Read::Compacted;
         }
-        let (mut events, mut bytes, mut revision) = (Vec::new(), 0, self.next);
-        let is_complete = index.walk(history, (self.next, self.keys()), |record, effort| {
-            let is_next_revision = std::mem::replace(&mut revision, record.kv.mod_revision) < revision;
-            if is_next_revision && (bytes >= BATCH_BYTES || effort >= BATCH_RECORDS) {
+        let (mut changes, mut cost, mut visited) = (Vec::new(), Cost::default(), 0);
+        let (mut revision, mut changes_before, mut cost_before) = (self.next, 0, cost);
+        let is_complete = index.walk(history, (self.next, self.selection.keys()), |record, effort| {
+            visited += 1;
+            cost.records = effort.max(visited);
+            if revision < record.kv.mod_revision {
+                (revision, changes_before, cost_before) = (record.kv.mod_revision, changes.len(), cost);
+                if cost.fills_batch_since(Cost::default()) {
+                    return false;
+                }
+            } else if cost.fills_batch_since(cost_before) {
                 return false;
             }
-            if let Some(event) = self.event(history, record) {
-                bytes += event.encoded_len();
-                events.push(event);
-            }
+            changes.extend(self.selection.change(history, record).inspect(|it| cost.bytes += it.bytes()));
             true
         });
-        self.next = if is_complete { self.next.max(history.revision + 1) } else { revision };
-        Some(events)
-    }
-
-    fn event(&self, history: &History, record: &KeyVersion) -> Option<Event> {
-        let (kind, filter) = match record.kv.is_deletion() {
-            true => (EventType::Delete, Filter::NoDelete),
-            false => (EventType::Put, Filter::NoPut),
-        };
-        if !self.keys().contains(&record.kv.key) || self.request.filters.contains(&(filter as i32)) {
-            return None;
+        if is_complete {
+            self.next = self.next.max(history.revision + 1);
+        } else if changes_before == 0 && cost.fills_batch_since(cost_before) {
+            self.next = revision + 1;
+            return Read::Large(revision);
+        } else {
+            changes.truncate(changes_before);
+            self.next = revision;
         }
-        let revision = record.kv.mod_revision;
-        let has_previous =
-            self.request.prev_kv && revision > self.floor && record.kv.create_revision != revision;
-        let prev_kv = has_previous.then(|| history.at(record, revision - 1)).flatten().cloned();
-        Some(Event { kind: kind as i32, kv: Some(record.kv.clone()), prev_kv })
+        Read::Batch(Batch::new(changes, self.selection.fragment_bytes))
+    }
+}
+
+impl Cost {
+    fn fills_batch_since(self, start: Self) -> bool {
+        self.bytes - start.bytes >= BATCH_BYTES || self.records - start.records >= BATCH_RECORDS
     }
 }

@@ -1,11 +1,15 @@
-//! Checks the memory and the CPU time of an optimised server in two expensive situations.
+//! Checks the memory and the CPU time of an optimised server in expensive situations.
 
+mod deletion;
 mod memory;
 mod watchers;
 
+use std::io::Write as _;
+use std::net::TcpStream;
+
 use anyhow::{Result, ensure};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use synod_etcd::internal::{Client, Done, PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
+use synod_etcd::internal::{Client, Done, Json, PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
 use synod_etcd_check::process::{name, step};
 use synod_etcd_check::{Options, Run, Scenario, tools};
 use tokio::time::{Duration, timeout};
@@ -16,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(clap::Args)]
 pub(crate) struct Resources {
-    /// Run only this part [default: both].
+    /// Run only this part [default: all].
     part: Option<Part>,
     /// How many clients of each protocol stall a list in the part `memory`.
     #[arg(long, default_value_t = 32)]
@@ -29,6 +33,8 @@ enum Part {
     Memory,
     /// Many watchers resume far behind.
     Watchers,
+    /// Many clients watch the deletion of many keys.
+    Deletion,
 }
 
 impl Scenario for Resources {
@@ -50,8 +56,9 @@ impl Scenario for Resources {
         let check = async |part| match part {
             Part::Memory => timeout(TIMEOUT, memory::check(run, self.readers)).await?,
             Part::Watchers => timeout(TIMEOUT, watchers::check(run)).await?,
+            Part::Deletion => timeout(TIMEOUT, deletion::check(run)).await?,
         };
-        let parts = self.part.map_or(vec![Part::Memory, Part::Watchers], |only| vec![only]);
+        let parts = self.part.map_or(vec![Part::Memory, Part::Watchers, Part::Deletion], |only| vec![only]);
         parts.into_iter().try_for_each(|part| step(&name(&part), || runtime.block_on(check(part))))
     }
 }
@@ -71,6 +78,17 @@ async fn watch(url: &str, keys: Vec<String>, start_revision: i64) -> Result<Stre
         move |key: String| WatchCreateRequest { key: key.into(), start_revision, ..Default::default() };
     let requests = stream::iter(keys).map(create).map(WatchRequest::from).chain(stream::pending());
     Ok(Client::connect(url, None).await?.streaming("/etcdserverpb.Watch/Watch", requests).await?)
+}
+
+/// Sends a request to the gateway, and only waits for the beginning of its response.
+fn send_json(url: &str, path: &str, request: &impl Json) -> Result<TcpStream> {
+    let (host, body) = (url.trim_start_matches("http://"), request.to_json(&[]).to_string());
+    let (mut socket, mut status) = (TcpStream::connect(host)?, [0; 12]);
+    socket.set_read_timeout(Some(synod_kit::TIMEOUT))?;
+    write!(socket, "POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {}\r\n\r\n{body}", body.len())?;
+    socket.peek(&mut status)?;
+    ensure!(status.ends_with(b"200"), "{path} has failed with {}", status.escape_ascii());
+    Ok(socket)
 }
 
 async fn await_events(stream: &mut Streaming<WatchResponse>, count: usize) -> Result<()> {

@@ -1,12 +1,11 @@
 //! A follower installs a snapshot while a watcher and stalled lists still refer to its former state.
 
-use std::io::Write as _;
 use std::net::TcpStream;
 
 use anyhow::{Context as _, Result, ensure};
 use futures_util::stream;
 use serde_json::json;
-use synod_etcd::internal::{Client, Done, Json as _, RangeRequest};
+use synod_etcd::internal::{Client, Done, RangeRequest};
 use synod_etcd_check::Run;
 use synod_etcd_check::cluster::{Cluster, Spec};
 use synod_etcd_check::process::eventually;
@@ -14,7 +13,7 @@ use synod_kit::output;
 use synod_kit::proc::peak_kib;
 use tonic::Streaming;
 
-use super::{await_events, put_all, watch};
+use super::{await_events, put_all, send_json, watch};
 
 const QUOTA_MIB: u64 = 1024;
 /// As the manual says.
@@ -81,16 +80,7 @@ async fn install_snapshot(cluster: &mut Cluster, readers: usize) -> Result<()> {
 async fn stall(url: &str, list: usize) -> Result<(Streaming<Done>, TcpStream)> {
     let (key, range_end) = (format!("{list}/").into(), format!("{list}0").into());
     let request = RangeRequest { key, range_end, ..RangeRequest::default() };
-    let (host, body) = (url.trim_start_matches("http://"), request.to_json(&[]).to_string());
-    let (mut socket, mut status) = (TcpStream::connect(host)?, [0; 12]);
-    socket.set_read_timeout(Some(synod_kit::TIMEOUT))?;
-    write!(
-        socket,
-        "POST /v3/kv/range HTTP/1.1\r\nHost: {host}\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    )?;
-    socket.peek(&mut status)?;
-    ensure!(status.ends_with(b"200"), "a list has failed with {}", status.escape_ascii());
+    let socket = send_json(url, "/v3/kv/range", &request)?;
     let client = Client::connect(url, None).await?;
     Ok((client.streaming("/etcdserverpb.KV/Range", stream::iter([request])).await?, socket))
 }
