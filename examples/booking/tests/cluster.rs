@@ -13,8 +13,10 @@ use crate::{program, version_2};
 #[derive(Clone, Copy)]
 pub(crate) enum Program {
     Version1,
-    /// Version 1, with room for 400 kB in each database.
-    Full,
+    /// Version 1, with room for 400 kB in each database. Its priority makes the node lead all groups, or none.
+    Full {
+        leads: bool,
+    },
     Version2,
 }
 
@@ -27,6 +29,7 @@ impl Cluster {
     pub(crate) async fn bootstrap() -> Self {
         let hosts = Hosts::on_disk(&MemoryNetwork::new(), |it| {
             set_timeouts(it, 200, 40);
+            it.leader_priority = 1;
             // A replica that falls behind soon needs a snapshot.
             it.consensus.keep_entries = 20;
             it.driver.snapshot_after_commands = 100;
@@ -44,7 +47,10 @@ impl Cluster {
         let builder = self.hosts.builder(at, ());
         match program {
             Program::Version1 => hosting(builder, || Sqlite::new(program::Venue)),
-            Program::Full => hosting(builder, || Sqlite::new(program::Venue).with_max_bytes(400_000)),
+            Program::Full { leads } => {
+                let builder = builder.options(|it| it.leader_priority = if leads { 2 } else { 0 });
+                hosting(builder, || Sqlite::new(program::Venue).with_max_bytes(400_000))
+            }
             Program::Version2 => hosting(builder, || Sqlite::new(version_2::Venue)),
         }
     }

@@ -76,18 +76,17 @@ impl Test {
         self.recovers("a busy database").await;
     }
 
+    /// The leader's limit holds for all replicas, so the outcome depends on who leads, and nobody stalls.
     async fn fill_the_databases_of_a_node(&mut self) {
-        self.cluster.kill(1).await;
-        self.cluster.start(1, Program::Full).await;
         let opera = self.cluster.remote().groups().open::<Sqlite<Venue>>("opera").await.unwrap();
         let hold = Command::Hold { seat: 5000, customer: "x".repeat(400_000), ttl: Duration::from_secs(1) };
-        self.recovers("a restart").await;
-        // The leader's limit holds for all replicas, so the outcome depends on who leads, and nobody stalls.
-        match opera.call(&hold).await {
-            Ok(_) => {}
-            Err(refusal) => assert!(refusal.to_string().contains("with_max_bytes"), "{refusal}"),
-        }
-        self.recovers("a command beyond one node's limit").await;
+        self.restart_with_limit(1, true).await;
+        let refusal = opera.call(&hold).await.unwrap_err();
+        assert!(refusal.to_string().contains("with_max_bytes"), "{refusal}");
+        self.recovers("a command beyond the leader's limit").await;
+        self.restart_with_limit(1, false).await;
+        opera.call(&hold).await.unwrap();
+        self.recovers("a command beyond a follower's limit").await;
         self.cluster.kill(1).await;
         self.cluster.start(1, Program::Version1).await;
         self.recovers("a full database").await;
@@ -158,6 +157,16 @@ impl Test {
             replicas[0].check(&load.promises());
             assert_eq!(replicas[0].price, [Some(20), None][venue]);
         }
+    }
+
+    async fn restart_with_limit(&mut self, at: usize, leads: bool) {
+        self.cluster.kill(at).await;
+        self.cluster.start(at, Program::Full { leads }).await;
+        let has_role = async || {
+            ((self.cluster.leader("opera").await == at) == leads).then_some(()).context("wrong leader")
+        };
+        WAIT.eventually_async("the preferred leader", has_role).await.unwrap();
+        self.recovers("a restart").await;
     }
 
     async fn start_load(&mut self) {
