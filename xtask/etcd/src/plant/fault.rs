@@ -3,13 +3,13 @@
 synod_plant::faults! {
     /// A watcher that catches up skips the revision after each full response.
     SkipRevision = "skip-revision" breaks "events"
-        edit("watch::watcher::read", "{ revision }", "{ revision + 1 }");
+        edit("watch::watcher::read", "self.next = revision;", "self.next = revision + 1;");
     /// A request for progress is answered while a watcher is behind.
     EarlyProgress = "early-progress" breaks "progress"
         edit("watch::answer_progress", "all.is_any_behind(self.number)", "false");
     /// A watcher whose events are compacted continues with those that are left.
     IgnoreCompaction = "ignore-compaction" breaks "events"
-        edit("watch::watcher::read", "self.next < history.swept.max(self.floor)", "false");
+        edit("watch::watcher::read", "self.next < history.swept.max(self.selection.floor)", "false");
     /// A compaction discards the deletions at exactly its revision.
     SweepDeletion = "sweep-deletion" breaks "events"
         edit("store::keyspace::sweep", "record.kv.mod_revision < target", "record.kv.mod_revision <= target");
