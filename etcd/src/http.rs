@@ -9,6 +9,7 @@ mod lines;
 pub(crate) mod listener;
 mod listing;
 mod methods;
+mod payload;
 pub(crate) mod probes;
 pub(crate) mod routes;
 mod scrape;

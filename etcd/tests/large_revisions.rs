@@ -1,12 +1,13 @@
-//! Watches of a revision that is read on another thread, and sent in pieces.
+//! Revisions that are so large that they are read on another thread, and sent in pieces.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a mistake in a test is a panic")]
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde_json::{Value, json};
 use synod::{Protocol, Role};
 use synod_etcd::internal::{Empty, Json as _, TxnRequest, WatchCreateRequest, WatchResponse};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, DuplexStream};
 
 use crate::support::{Members, all_keys_from, bytes, pass, put};
 
@@ -28,6 +29,20 @@ async fn with_deletion(value_bytes: usize) -> (Members, i64) {
     etcd.delete("a", "b").await;
     etcd.put("later", "").await;
     (members, before)
+}
+
+/// Sends a request to the gateway, and skips the head of its response.
+async fn post(members: &Members, path_and_version: &str, body: &Value) -> BufReader<DuplexStream> {
+    let ((client, theirs), server) = (tokio::io::duplex(1 << 16), Arc::clone(&members.at(0).server));
+    tokio::spawn(async move { server.serve_connection(theirs, Role::Client).await });
+    let body = body.to_string();
+    let head = format!("POST {path_and_version}\r\nHost: test\r\nContent-Length: {}\r\n\r\n", body.len());
+    let (mut client, mut text) = (BufReader::new(client), String::new());
+    client.write_all((head + &body).as_bytes()).await.unwrap();
+    while !text.ends_with("\r\n\r\n") {
+        assert_ne!(client.read_line(&mut text).await.unwrap(), 0);
+    }
+    client
 }
 
 fn with_values_from(revision: i64) -> WatchCreateRequest {
@@ -72,28 +87,31 @@ async fn a_stalled_client_gets_the_rest_of_a_revision_after_its_compaction() {
 
 #[tokio::test(start_paused = true)]
 async fn the_gateway_sends_each_response_as_one_chunk() {
-    let (members, before) = with_deletion(4000).await;
+    // A part of this line is encoded only as it is read.
+    let (members, before) = with_deletion(12_000).await;
     let request = with_values_from(before + 1);
     let expected = members.at(0).watch(request.clone()).await.next().await.unwrap();
     assert_eq!(expected.events.len(), KEYS);
 
-    let ((client, theirs), server) = (tokio::io::duplex(1 << 16), Arc::clone(&members.at(0).server));
-    tokio::spawn(async move { server.serve_connection(theirs, Role::Client).await });
-    let body = serde_json::json!({ "create_request": request.to_json(&[]) }).to_string();
-    let head = format!("POST /v3/watch HTTP/1.1\r\nHost: test\r\nContent-Length: {}\r\n\r\n", body.len());
-    let (mut client, mut text) = (BufReader::new(client), String::new());
-    client.write_all((head + &body).as_bytes()).await.unwrap();
-    while !text.ends_with("\r\n\r\n") {
-        assert_ne!(client.read_line(&mut text).await.unwrap(), 0);
-    }
+    let body = json!({ "create_request": request.to_json(&[]) });
+    let mut client = post(&members, "/v3/watch HTTP/1.1", &body).await;
     let mut next_chunk = async || {
-        text.clear();
+        let mut text = String::new();
         client.read_line(&mut text).await.unwrap();
         let mut chunk = vec![0; usize::from_str_radix(text.trim(), 16).unwrap() + "\r\n".len()];
         client.read_exact(&mut chunk).await.unwrap();
-        let mut line: serde_json::Value = serde_json::from_slice(&chunk).unwrap();
+        let mut line: Value = serde_json::from_slice(&chunk).unwrap();
         WatchResponse::from_json(line["result"].take(), &[]).unwrap()
     };
     assert!(next_chunk().await.created);
     assert_eq!(next_chunk().await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_closes_only_after_the_last_piece() {
+    let (members, before) = with_deletion(4000).await;
+    let (range, mut text) = (json!({ "key": "YQ==", "range_end": "Yg==", "revision": before }), Vec::new());
+    post(&members, "/v3/kv/range HTTP/1.0", &range).await.read_to_end(&mut text).await.unwrap();
+    let response: Value = serde_json::from_slice(&text).unwrap();
+    assert_eq!(response["kvs"].as_array().unwrap().len(), KEYS);
 }

@@ -13,8 +13,6 @@ use crate::error::{Refusal, SLOW_READER};
 
 /// A smaller response is encoded at once.
 pub(crate) const LARGE_BYTES: usize = 128 << 10;
-/// What the gateway may buffer for the long responses of all watches.
-pub(crate) const LONG_LINES_BYTES: usize = 256 << 20;
 /// The limit for each of the two costs.
 const BUDGET_BYTES: usize = 128 << 20;
 /// A client that has read nothing for this long gives way to others.

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use super::lookups::Lookups;
-use super::outbox::{LONG_LINES_BYTES, Outbox};
+use super::outbox::Outbox;
 use super::tokens::Tokens;
 use crate::error::{Refusal, STOPPED};
 use crate::replica::Backend;
@@ -50,8 +50,6 @@ pub(crate) struct Shared {
     /// The same for the hashes of passwords, which must not hold up reads.
     pub(super) hashing: Arc<Semaphore>,
     pub(super) snapshots: Arc<Semaphore>,
-    /// A permit for each byte that the gateway may buffer for long watch responses.
-    pub(crate) long_lines: Arc<Semaphore>,
 }
 
 impl Deref for Api {
@@ -83,7 +81,6 @@ impl Api {
             scans: Arc::new(Semaphore::new(cores)),
             hashing: Arc::new(Semaphore::new(cores)),
             snapshots: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
-            long_lines: Arc::new(Semaphore::new(LONG_LINES_BYTES)),
         };
         Self { shared: Arc::new(shared), caller: Arc::default() }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
-use axum::response::Response;
+use axum::http::{Response, Version};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use hyper::body::Incoming;
@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::listing::Listing;
+use super::payload::{Payload, plain};
 use super::traffic::Counted;
 use super::{gateway, grpc, lines, updates};
 use crate::api::outbox::LARGE_BYTES;
@@ -27,7 +28,7 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a refusal waits for the end of a JSON request. A stream may never end.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(crate) type Responding = BoxFuture<'static, Response>;
+pub(crate) type Responding = BoxFuture<'static, Response<Payload>>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Encoding {
@@ -38,6 +39,7 @@ pub(super) enum Encoding {
 pub(super) struct Call {
     pub(super) api: Arc<Api>,
     pub(super) encoding: Encoding,
+    pub(super) version: Version,
     pub(super) role: Role,
     pub(super) counted: Counted,
     /// The client prefers an error, and another member, to a member that is cut off.
@@ -67,12 +69,13 @@ impl Call {
         self.run(method, move |response| match (response.encoded_len(), encoding) {
             (..LARGE_BYTES, _) => encoding.respond_once(&response),
             (_, Encoding::Json) => {
-                Ok(gateway::respond_in_chunks(Listing::json(response.into()).send(&api.outbox)))
+                Ok(plain(gateway::respond_in_chunks(Listing::json(response.into()).send(&api.outbox))))
             }
             (length, Encoding::Grpc) => {
                 let mut prefix = Vec::new();
                 grpc::put_prefix(&mut prefix, length)?;
-                Ok(grpc::respond_in_chunks(Listing::protobuf(prefix, response.into()).send(&api.outbox)))
+                let chunks = Listing::protobuf(prefix, response.into()).send(&api.outbox);
+                Ok(plain(grpc::respond_in_chunks(chunks)))
             }
         })
     }
@@ -90,7 +93,7 @@ impl Call {
     fn run<Q, R: 'static, F>(
         self,
         method: fn(Arc<Api>, Q) -> F,
-        encode: impl FnOnce(R) -> Result<Response, Status> + Send + 'static,
+        encode: impl FnOnce(R) -> Result<Response<Payload>, Status> + Send + 'static,
     ) -> Responding
     where
         Q: Message + Json + Default + 'static,
@@ -125,12 +128,12 @@ impl Call {
 
     /// Like [`streaming`](Self::streaming), for responses that may have many events.
     pub(super) fn watch(self) -> Responding {
-        let budget = Arc::clone(&self.api.long_lines);
+        let version = self.version;
         self.stream(Api::watch, |encoding, responses| match encoding {
-            Encoding::Grpc => grpc::respond_encoded(updates::chunks(responses).boxed()),
+            Encoding::Grpc => plain(grpc::respond_encoded(updates::chunks(responses).boxed())),
             Encoding::Json => {
-                let lines = responses.and_then(move |it| lines::chunks(it, Arc::clone(&budget)).map(Ok));
-                gateway::respond_in_lines(lines.map_ok(|chunks| chunks.map(Ok)).try_flatten())
+                let lines = responses.map_ok(move |it| lines::chunks(it, version));
+                gateway::respond_in_lines(lines.try_flatten())
             }
         })
     }
@@ -138,7 +141,7 @@ impl Call {
     fn stream<Q: Message + Json + Default + 'static, R: Send + 'static>(
         self,
         method: fn(Arc<Api>, Messages<Q>) -> Messages<R>,
-        respond: impl FnOnce(Encoding, Messages<R>) -> Response,
+        respond: impl FnOnce(Encoding, Messages<R>) -> Response<Payload>,
     ) -> Responding {
         let Self { api, encoding, requires_leader, body, mut counted, .. } = self;
         let requests = encoding.requests(&api, Body::new(body));
@@ -171,17 +174,17 @@ impl Call {
 }
 
 impl Encoding {
-    fn respond<R: Message + Json + 'static>(self, responses: Messages<R>) -> Response {
+    fn respond<R: Message + Json + 'static>(self, responses: Messages<R>) -> Response<Payload> {
         match self {
-            Self::Grpc => grpc::respond(responses),
+            Self::Grpc => plain(grpc::respond(responses)),
             Self::Json => gateway::respond(responses),
         }
     }
 
-    fn respond_once(self, response: &(impl Message + Json)) -> Result<Response, Status> {
+    fn respond_once(self, response: &(impl Message + Json)) -> Result<Response<Payload>, Status> {
         match self {
-            Self::Grpc => grpc::respond_once(response),
-            Self::Json => Ok(gateway::respond_once(response)),
+            Self::Grpc => grpc::respond_once(response).map(plain),
+            Self::Json => Ok(plain(gateway::respond_once(response))),
         }
     }
 
@@ -201,10 +204,10 @@ impl Encoding {
         request.ok_or_else(|| Status::internal("grpc: the request has no message"))
     }
 
-    fn refuse(self, error: Status) -> Response {
+    fn refuse(self, error: Status) -> Response<Payload> {
         match self {
-            Self::Grpc => error.into_http(),
-            Self::Json => gateway::refuse(&error),
+            Self::Grpc => plain(error.into_http()),
+            Self::Json => plain(gateway::refuse(&error)),
         }
     }
 }

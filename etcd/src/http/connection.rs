@@ -5,7 +5,7 @@
 //! flushed once all requests have been polled.
 
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::task::{Context, Poll, ready};
@@ -16,12 +16,14 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use metrics::{Counter, counter};
 use synod::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
-use tokio::task::unconstrained;
+use tokio::task::{unconstrained, yield_now};
 
 use super::authority::Filter;
 
 /// The size of the write buffer. A full buffer is written at once, with the same backpressure as the socket.
 const BUFFER_BYTES: usize = 32 << 10;
+/// An HTTP/1 connection lets other tasks run once it has written this much. hyper would go on to the end of a chunk, which may take seconds to encode.
+const TURN_BYTES: usize = 64 << 10;
 
 /// A stream that is flushed only by [`drive`].
 #[derive(Clone)]
@@ -30,6 +32,8 @@ pub(super) struct Socket(Arc<Mutex<Shared>>);
 struct Shared {
     stream: BufWriter<Box<dyn Stream>>,
     owes_flush: bool,
+    /// What counts against `TURN_BYTES` in the current poll.
+    turn_bytes: usize,
     filter: Filter,
     received: Counter,
     sent: Counter,
@@ -48,6 +52,7 @@ pub(super) async fn drive<C: Future<Output = io::Result<()>>>(
     let socket = Socket(Arc::new(Mutex::new(Shared {
         stream,
         owes_flush: false,
+        turn_bytes: 0,
         filter: Filter::default(),
         received: counter!("etcd_network_client_grpc_received_bytes_total"),
         sent: counter!("etcd_network_client_grpc_sent_bytes_total"),
@@ -55,29 +60,38 @@ pub(super) async fn drive<C: Future<Output = io::Result<()>>>(
     let (executor, accepted) = mpsc::channel();
     let mut connection = pin!(start(socket.clone(), Executor(executor)));
     let mut requests = FuturesUnordered::new();
-    poll_fn(move |cx| {
+    // Ready with `None` if the connection has used up its turn.
+    let mut poll_turn = move |cx: &mut Context<'_>| {
         if let Poll::Ready(result) = connection.as_mut().poll(cx) {
-            return Poll::Ready(result);
+            return Poll::Ready(Some(result));
         }
         requests.extend(accepted.try_iter());
         // Poll without tokio's cooperative budget. Once that is used up, each further request would be polled in vain.
         while let Poll::Ready(Some(())) = unconstrained(requests.next()).poll_unpin(cx) {}
         // Poll the connection again, to encode the responses of the requests that have just finished.
         if let Poll::Ready(result) = connection.as_mut().poll(cx) {
-            return Poll::Ready(result);
+            return Poll::Ready(Some(result));
         }
         if let Ok(request) = accepted.try_recv() {
             requests.push(request);
             cx.waker().wake_by_ref();
         }
         let mut shared = socket.lock();
+        if std::mem::take(&mut shared.turn_bytes) >= TURN_BYTES {
+            return Poll::Ready(None);
+        }
         if shared.owes_flush {
             ready!(Pin::new(&mut shared.stream).poll_flush(cx))?;
             shared.owes_flush = false;
         }
         Poll::Pending
-    })
-    .await
+    };
+    loop {
+        match poll_fn(&mut poll_turn).await {
+            Some(result) => return result,
+            None => yield_now().await,
+        }
+    }
 }
 
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executor {
@@ -110,6 +124,23 @@ impl AsyncWrite for Socket {
         shared.owes_flush = true;
         let written = ready!(Pin::new(&mut shared.stream).poll_write(cx, buf))?;
         shared.sent.increment(written as u64);
+        Poll::Ready(Ok(written))
+    }
+
+    /// Writes a single slice, as [`Chunk`](super::payload::Chunk) requires. `is_write_vectored` stays false, so only HTTP/1 calls this, for which
+    /// the listener sets `writev`.
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if self.lock().turn_bytes >= TURN_BYTES {
+            // `drive` polls the connection again.
+            return Poll::Pending;
+        }
+        let Some(first) = slices.iter().find(|it| !it.is_empty()) else { return Poll::Ready(Ok(0)) };
+        let written = ready!(self.as_mut().poll_write(cx, first))?;
+        self.lock().turn_bytes += written;
         Poll::Ready(Ok(written))
     }
 
@@ -151,6 +182,22 @@ mod tests {
         let ((ours, mut theirs), mut got) = (duplex(16), [0; 16]);
         assert!(send(ours, vec![vec![1], vec![2, 3]]).now_or_never().is_none());
         assert_eq!(theirs.read(&mut got).now_or_never().unwrap().unwrap(), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_write_takes_turns_with_other_tasks() {
+        let ((ours, mut theirs), mut got) = (duplex(8 * TURN_BYTES), vec![0; 2 * TURN_BYTES]);
+        let mut sending = Box::pin(drive(Box::new(ours), async |mut socket, _| {
+            for _ in 0..3 {
+                let written = socket.write_vectored(&[IoSlice::new(&vec![1; TURN_BYTES])]).await?;
+                assert_eq!(written, TURN_BYTES);
+            }
+            Ok(())
+        }));
+        assert!((&mut sending).now_or_never().is_none());
+        assert_eq!(theirs.read(&mut got).await.unwrap(), TURN_BYTES);
+        tokio::spawn(sending);
+        tokio::time::timeout(synod_kit::TIMEOUT, theirs.read_exact(&mut got)).await.unwrap().unwrap();
     }
 
     #[tokio::test]

@@ -1,7 +1,5 @@
 //! The framing of the JSON gateway. A request's body is a sequence of objects, and a stream's responses are lines.
 
-use std::convert::Infallible;
-
 use axum::Json as JsonBody;
 use axum::body::{Body, BodyDataStream};
 use axum::http::{StatusCode, header};
@@ -11,6 +9,7 @@ use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
+use super::payload::{Chunk, Payload};
 use crate::error::{REQUEST_TOO_LARGE, Refusal};
 use crate::wire::json::Json;
 
@@ -59,21 +58,23 @@ pub(super) fn respond_in_chunks(
 
 pub(super) fn respond<R: Json>(
     responses: impl Stream<Item = Result<R, Status>> + Send + 'static,
-) -> Response {
-    respond_in_lines(responses.map_ok(|it| line(&it)))
+) -> Response<Payload> {
+    respond_in_lines(responses.map_ok(|it| line(&it).into()))
 }
 
 pub(super) fn line(response: &impl Json) -> Bytes {
     format!("{}\n", json!({ "result": response.to_json(&[]) })).into()
 }
 
+/// An error is the last line.
 pub(super) fn respond_in_lines(
-    lines: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
-) -> Response {
-    let lines = lines.map(|it| {
-        Ok::<_, Infallible>(it.unwrap_or_else(|error| format!("{}\n", stream_error(&error)).into()))
+    lines: impl Stream<Item = Result<Chunk, Status>> + Send + 'static,
+) -> Response<Payload> {
+    let lines = stream::unfold(Some(lines.boxed()), async |mut lines| match lines.as_mut()?.next().await? {
+        Ok(line) => Some((line, lines)),
+        Err(error) => Some((Bytes::from(format!("{}\n", stream_error(&error))).into(), None)),
     });
-    ([(header::CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response()
+    [(header::CONTENT_TYPE, "application/json")].into_response().map(|_| Payload::Chunks(lines.boxed()))
 }
 
 pub(super) fn refuse(error: &Status) -> Response {

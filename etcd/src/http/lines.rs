@@ -1,111 +1,123 @@
 //! Encodes the responses of a watch stream for the gateway, and lets other tasks run in between.
 //!
-//! Clients such as etcd3gw parse each chunk of HTTP by itself, so a line is buffered and sent whole. Long lines share a budget for that.
-//! One that finds no room is sent in pieces, which a client that reads lines doesn't notice.
+//! Clients such as etcd3gw parse each chunk of HTTP/1.1 by itself, so a line must be one chunk, and a chunk begins with its length. A long line
+//! is therefore encoded twice: first to measure it, and then as its client reads it.
 
-use std::sync::Arc;
-use std::time::Duration;
-
+use axum::http::Version;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
-use futures_util::{Stream, StreamExt as _};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::task::yield_now;
-use tokio::time::timeout;
+use tonic::Status;
 
 use super::gateway;
 use super::listing::CHUNK_BYTES;
-use crate::api::outbox::LONG_LINES_BYTES;
-use crate::watch::batch::Update;
+use super::payload::Chunk;
+use crate::watch::batch::{Events, Update};
 use crate::wire::json::Json as _;
 
-/// A line of up to this length doesn't count.
-const SHORT_BYTES: usize = 8 << 20;
-/// Stalled clients may hold the budget for ever.
-const MAX_WAIT: Duration = Duration::from_secs(30);
-/// About what the names and numbers of an event take.
-const EVENT_BYTES: usize = 256;
+/// About this much of a line is kept from the first pass.
+const KEPT_BYTES: usize = 1 << 20;
 
-/// Holds its part of the budget until hyper has written it.
-struct Line {
-    text: String,
-    _room: Option<OwnedSemaphorePermit>,
+/// The rest of a line.
+#[derive(Clone)]
+struct Pieces {
+    /// The text before the first event.
+    start: String,
+    events: Events,
 }
 
-impl AsRef<[u8]> for Line {
-    fn as_ref(&self) -> &[u8] {
-        self.text.as_bytes()
+/// The chunks of one response.
+pub(super) fn chunks(update: Update, version: Version) -> BoxStream<'static, Result<Chunk, Status>> {
+    if update.events.remaining() == 0 {
+        return stream::iter([Ok(gateway::line(&update.head).into())]).boxed();
     }
-}
-
-/// The chunks of one response. `budget` has a permit for each byte.
-pub(super) async fn chunks(update: Update, budget: Arc<Semaphore>) -> BoxStream<'static, Bytes> {
-    let Update { head, events } = &update;
-    if events.remaining() == 0 {
-        return stream::iter([gateway::line(head)]).boxed();
+    let pieces = Pieces::new(update);
+    if version == Version::HTTP_11 {
+        return pieces.into_chunk().into_stream().boxed();
     }
-    // Base64 takes a third more.
-    let length =
-        (events.bytes / 3).saturating_mul(4).saturating_add(events.remaining().saturating_mul(EVENT_BYTES));
-    let room = if length > SHORT_BYTES { reserve(budget, length).await } else { None };
-    if length > SHORT_BYTES && room.is_none() {
-        return pieces(update).map(Bytes::from).boxed();
+    // The other versions have no chunked transfer coding.
+    stream::unfold(pieces, async |mut pieces| Some((Ok(pieces.next_in_turn().await?.into()), pieces))).boxed()
+}
+
+impl Pieces {
+    /// The update must have an event.
+    fn new(Update { head, events }: Update) -> Self {
+        let mut start = format!("{{\"result\":{}", head.to_json(&[]));
+        // Open the object again. It has at least a header.
+        start.pop();
+        start += ",\"events\":[";
+        Self { start, events }
     }
-    let text = pieces(update).fold(String::with_capacity(length), async |text, piece| text + &piece).await;
-    stream::iter([Bytes::from_owner(Line { text, _room: room })]).boxed()
-}
 
-async fn reserve(budget: Arc<Semaphore>, bytes: usize) -> Option<OwnedSemaphorePermit> {
-    let permits = u32::try_from(bytes).ok().filter(|_| bytes <= LONG_LINES_BYTES)?;
-    timeout(MAX_WAIT, budget.acquire_many_owned(permits)).await.ok()?.ok()
-}
-
-/// The update must have an event.
-fn pieces(Update { head, events }: Update) -> impl Stream<Item = String> {
-    let mut start = format!("{{\"result\":{}", head.to_json(&[]));
-    // Open the object again. It has at least a header.
-    start.pop();
-    start += ",\"events\":[";
-    stream::unfold((start, events), async |(mut piece, mut events)| {
-        while let Some(event) = events.next() {
-            piece += &event.to_json(&[]).to_string();
-            piece += if events.remaining() > 0 { "," } else { "]}}\n" };
-            if piece.len() >= CHUNK_BYTES {
-                yield_now().await;
-                break;
-            }
+    async fn into_chunk(mut self) -> Result<Chunk, Status> {
+        let (mut kept, mut length) = (Vec::new(), 0);
+        while length < KEPT_BYTES {
+            let Some(piece) = self.next_in_turn().await else { break };
+            length += piece.len();
+            kept.push(piece);
         }
-        (!piece.is_empty()).then(|| (piece, (String::new(), events)))
-    })
+        let rest = self.clone();
+        while let Some(piece) = self.next_in_turn().await {
+            length = length.saturating_add(piece.len());
+        }
+        // hyper adds up the lengths of its buffers, which could overflow on a 32-bit target.
+        if isize::try_from(length).is_err() {
+            return Err(Status::resource_exhausted("synod-etcd: the response is too long; set `fragment`"));
+        }
+        Ok(Chunk::lazy(kept.into_iter().chain(rest), length))
+    }
+
+    /// Lets other tasks run after a full piece.
+    async fn next_in_turn(&mut self) -> Option<Bytes> {
+        let piece = self.next()?;
+        if piece.len() >= CHUNK_BYTES {
+            yield_now().await;
+        }
+        Some(piece)
+    }
+}
+
+impl Iterator for Pieces {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        let mut piece = std::mem::take(&mut self.start);
+        while piece.len() < CHUNK_BYTES {
+            let Some(event) = self.events.next() else { break };
+            piece += &event.to_json(&[]).to_string();
+            piece += if self.events.remaining() > 0 { "," } else { "]}}\n" };
+        }
+        piece.shrink_to_fit();
+        (!piece.is_empty()).then(|| piece.into())
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::BufMut as _;
+    use futures_util::TryStreamExt as _;
+    use serde_json::{Value, json};
+
     use super::*;
     use crate::wire::kv::Header;
     use crate::wire::watch::WatchResponse;
 
-    /// Has 1000 events, and counts as this many bytes of protobuf.
-    async fn encode(bytes: usize, budget: &Arc<Semaphore>) -> Vec<Bytes> {
+    #[tokio::test]
+    async fn a_line_has_the_same_text_in_every_version_of_http() {
         let head = WatchResponse { header: Some(Header::default()), ..WatchResponse::default() };
-        let mut events = crate::watch::testing::events(1000);
-        events.bytes = bytes;
-        chunks(Update { head, events }, Arc::clone(budget)).await.collect().await
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_line_is_split_only_if_it_finds_no_room() {
-        let budget = Arc::new(Semaphore::new(2 * SHORT_BYTES));
-        let unsent = encode(SHORT_BYTES, &budget).await;
-        assert_eq!(unsent.len(), 1);
-        for bytes in [SHORT_BYTES, usize::MAX] {
-            let split = encode(bytes, &budget).await;
-            assert!(split.len() > 1);
-            assert_eq!(split.concat(), unsent.concat());
+        let events = crate::watch::testing::events(1000);
+        let expected = WatchResponse { events: events.clone().collect(), ..head.clone() };
+        for version in [Version::HTTP_10, Version::HTTP_11, Version::HTTP_2] {
+            let update = Update { head: head.clone(), events: events.clone() };
+            let chunks: Vec<_> = chunks(update, version).try_collect().await.unwrap();
+            assert_eq!(chunks.len() == 1, version == Version::HTTP_11);
+            let mut text = Vec::new();
+            for chunk in chunks {
+                text.put(chunk);
+            }
+            let line: Value = serde_json::from_slice(text.strip_suffix(b"\n").unwrap()).unwrap();
+            assert_eq!(line, json!({ "result": expected.to_json(&[]) }));
         }
-        assert_eq!(encode(0, &budget).await, unsent);
-        let (waited, ()) =
-            futures_util::future::join(encode(SHORT_BYTES, &budget), async { drop(unsent) }).await;
-        assert_eq!(waited.len(), 1);
     }
 }

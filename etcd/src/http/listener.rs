@@ -134,7 +134,7 @@ pub(crate) async fn requests(
 
 fn settings(executor: Executor) -> auto::Builder<Executor> {
     let mut http = auto::Builder::new(executor);
-    // Otherwise hyper copies each chunk into a buffer that never shrinks.
+    // Otherwise hyper copies each chunk into a buffer that never shrinks, and so encodes all of a lazy one at once.
     http.http1().writev(true);
     http.http1().timer(TokioTimer::new()).header_read_timeout(SILENCE);
     // The pings end the watches of clients that have vanished.

@@ -6,6 +6,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Json, Router};
+use futures_util::FutureExt as _;
 use hyper::body::Incoming;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
@@ -14,6 +15,7 @@ use synod::{Consistency, Role};
 
 use super::call::Responding;
 use super::listener::Port;
+use super::payload::plain;
 use super::scrape;
 use crate::api::service::{Api, ETCD_VERSION};
 use crate::error::NO_LEADER;
@@ -35,7 +37,7 @@ impl Port for Probes {
     }
 
     fn respond(&self, request: Request<Incoming>, _: Role) -> Responding {
-        Box::pin(self.clone().answer(request.method().clone(), request.uri().clone()))
+        Box::pin(self.clone().answer(request.method().clone(), request.uri().clone()).map(plain))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
 use hyper::body::Incoming;
 use synod::Role;
 use tonic::Status;
@@ -11,6 +11,7 @@ use tonic::Status;
 use super::call::{Call, Encoding, Responding};
 use super::listener::Port;
 use super::methods::{METHODS, Method};
+use super::payload::Payload;
 use super::probes::Probes;
 use super::traffic::Traffic;
 use crate::api::service::Api;
@@ -81,6 +82,7 @@ impl Port for Routes {
         let call = Call {
             api: Arc::clone(&self.api),
             encoding: if is_grpc { Encoding::Grpc } else { Encoding::Json },
+            version: head.version,
             role,
             counted: found.map_or(&self.unknown, |(_, traffic)| traffic).start(),
             requires_leader: head.headers.get(leader_header).is_some_and(|it| it == "true"),
@@ -104,7 +106,7 @@ impl Port for Routes {
     }
 }
 
-async fn run_with_token(method: &Method, call: Call, token: HeaderValue) -> axum::response::Response {
+async fn run_with_token(method: &Method, call: Call, token: HeaderValue) -> Response<Payload> {
     let found =
         call.api.for_token(token.as_bytes().strip_prefix(b"Bearer ").unwrap_or(token.as_bytes())).await;
     match found {

@@ -26,7 +26,7 @@ pub(crate) struct Update {
 }
 
 /// The events of one response.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Events {
     batch: Option<Arc<Batch>>,
     unread: Range<usize>,

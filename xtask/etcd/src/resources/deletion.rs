@@ -1,5 +1,8 @@
 //! Many clients watch at the leader while one request deletes many keys.
 
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::net::TcpStream;
+
 use anyhow::{Context as _, Result, ensure};
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _};
@@ -57,10 +60,32 @@ pub(super) async fn check(run: &Run) -> Result<()> {
     put_all(&client, other_keys(), 1).await?;
     await_events(&mut bystanders, BYSTANDERS).await?;
     try_join_all(streams.iter_mut().take(2).map(|it| await_events(it, KEYS))).await?;
+    read_whole_chunks(sockets.iter().skip(1).step_by(2))?;
     let (mib, term_after) = (peak_kib(cluster.pid(leader)?)? / 1024, term(&cluster, leader)?);
     println!("The leader's peak is {mib} MiB, and the term went from {term_before} to {term_after}.");
     ensure!(term_after == term_before, "the watches have caused an election");
     ensure!(mib <= BOUND_MIB, "the leader may use only {BOUND_MIB} MiB");
+    Ok(())
+}
+
+/// These clients of the gateway haven't asked for fragments, so each must get the revision as one chunk, even while the others stall.
+fn read_whole_chunks<'a>(sockets: impl Iterator<Item = &'a TcpStream>) -> Result<()> {
+    let mut chunks = Vec::new();
+    for socket in sockets {
+        socket.set_read_timeout(Some(super::TIMEOUT))?;
+        let mut reader = BufReader::new(socket);
+        let is_before_creation = |line: &String| !line.contains("\"created\"");
+        let mut lines = reader.by_ref().lines().skip_while(|it| it.as_ref().is_ok_and(is_before_creation));
+        // The creation is followed by the end of its chunk, and by the length of the next one.
+        let length = usize::from_str_radix(&lines.nth(2).context("a watch has ended")??, 16)?;
+        ensure!(length > KEYS * VALUE_BYTES, "a chunk has only {length} bytes");
+        chunks.push(reader.take(length as u64));
+    }
+    for chunk in chunks.into_iter().take(2) {
+        let line = std::io::read_to_string(chunk)?;
+        let events = line.matches("\"DELETE\"").count();
+        ensure!(events == KEYS && line.ends_with("]}}\n"), "a chunk ends after {events} events");
+    }
     Ok(())
 }
 
