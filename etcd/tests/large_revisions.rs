@@ -31,12 +31,18 @@ async fn with_deletion(value_bytes: usize) -> (Members, i64) {
     (members, before)
 }
 
-/// Sends a request to the gateway, and skips the head of its response.
-async fn post(members: &Members, path_and_version: &str, body: &Value) -> BufReader<DuplexStream> {
+/// Sends a request to the gateway, except for the last `unsent` bytes of its body, and skips the head of its response.
+async fn post(
+    members: &Members,
+    path_and_version: &str,
+    body: &Value,
+    unsent: usize,
+) -> BufReader<DuplexStream> {
     let ((client, theirs), server) = (tokio::io::duplex(1 << 16), Arc::clone(&members.at(0).server));
     tokio::spawn(async move { server.serve_connection(theirs, Role::Client).await });
     let body = body.to_string();
-    let head = format!("POST {path_and_version}\r\nHost: test\r\nContent-Length: {}\r\n\r\n", body.len());
+    let length = body.len() + unsent;
+    let head = format!("POST {path_and_version}\r\nHost: test\r\nContent-Length: {length}\r\n\r\n");
     let (mut client, mut text) = (BufReader::new(client), String::new());
     client.write_all((head + &body).as_bytes()).await.unwrap();
     while !text.ends_with("\r\n\r\n") {
@@ -94,7 +100,7 @@ async fn the_gateway_sends_each_response_as_one_chunk() {
     assert_eq!(expected.events.len(), KEYS);
 
     let body = json!({ "create_request": request.to_json(&[]) });
-    let mut client = post(&members, "/v3/watch HTTP/1.1", &body).await;
+    let mut client = post(&members, "/v3/watch HTTP/1.1", &body, 0).await;
     let mut next_chunk = async || {
         let mut text = String::new();
         client.read_line(&mut text).await.unwrap();
@@ -109,9 +115,11 @@ async fn the_gateway_sends_each_response_as_one_chunk() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_closes_only_after_the_last_piece() {
-    let (members, before) = with_deletion(4000).await;
+    // The response fits into hyper's queue, so it ends long before it is written.
+    let (members, before) = with_deletion(2000).await;
     let (range, mut text) = (json!({ "key": "YQ==", "range_end": "Yg==", "revision": before }), Vec::new());
-    post(&members, "/v3/kv/range HTTP/1.0", &range).await.read_to_end(&mut text).await.unwrap();
+    // A final newline is late, so hyper has stopped reading, and only waits for that end.
+    post(&members, "/v3/kv/range HTTP/1.0", &range, 1).await.read_to_end(&mut text).await.unwrap();
     let response: Value = serde_json::from_slice(&text).unwrap();
     assert_eq!(response["kvs"].as_array().unwrap().len(), KEYS);
 }
