@@ -1,0 +1,1 @@
+//! A log store from a few blocking methods.

@@ -1,0 +1,1 @@
+//! The log store that runs blocking methods on a thread.

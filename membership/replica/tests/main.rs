@@ -1,0 +1,4 @@
+//! All tests of the crate, in one program.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
+
+mod log;
