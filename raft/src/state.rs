@@ -311,6 +311,8 @@ impl<H: ConfigurationHistory> Raft<H> {
 }
 
 impl<H: ConfigurationHistory> ReplicatedLog<H> for Raft<H> {
+    const NAME: &'static str = "raft";
+
     fn restore(config: Config, history: H, stored: &LogSummary) -> Result<Self, RestoreError> {
         Self::new(config, history, stored)
     }

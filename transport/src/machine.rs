@@ -192,6 +192,9 @@ pub enum Refusal {
     /// The protocol does not support this request. Nothing was done.
     #[error("not supported by this protocol")]
     Unsupported,
+    /// This node can't learn the outcome. The request may have taken effect, may do so later, or never.
+    #[error("this node cannot tell whether the request takes effect")]
+    Unknown,
 }
 
 /// A node's current role.
@@ -392,6 +395,11 @@ pub trait Machine {
     /// [stalled](crate::store::StoreError::Stalled).
     fn resignation(&self) -> Option<Self::Command> {
         None
+    }
+
+    /// Whether this node has no vote, for example because it is still joining.
+    fn is_learner(&self) -> bool {
+        false
     }
 
     /// Handles one input and adds to `effects`. The same state, time and input always produce the same effects.

@@ -88,6 +88,9 @@ pub enum News<C = Infallible, R = Infallible> {
 pub trait ReplicatedLog<H: ConfigurationHistory>:
     Machine<Command = Command<H::Request>, News = News<H::Configuration, H::Refusal>> + Sized
 {
+    /// The protocol's name, such as `"raft"`. Peers compare it, so it never changes.
+    const NAME: &'static str = "";
+
     /// Creates a node from its settings and the contents of its store.
     ///
     /// # Errors

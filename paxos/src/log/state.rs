@@ -271,6 +271,8 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
 }
 
 impl<H: ConfigurationHistory> ReplicatedLog<H> for MultiPaxos<H> {
+    const NAME: &'static str = "paxos";
+
     fn restore(config: Config, history: H, stored: &LogSummary) -> Result<Self, RestoreError> {
         Self::new(config, history, stored)
     }

@@ -80,6 +80,14 @@ impl<H: ConfigurationHistory> Machine for MultiPaxos<H> {
         }
     }
 
+    fn resignation(&self) -> Option<Self::Command> {
+        self.replica.next_leader(&self.situation()?).map(|to| Command::Transfer(Some(to)))
+    }
+
+    fn is_learner(&self) -> bool {
+        self.replica.is_learner(self.config.id)
+    }
+
     fn configuration_at(&self, index: LogIndex) -> Option<(Position, Bytes)> {
         let (at, configuration) = self.replica.history.at(index)?;
         let mut writer = Writer::default();

@@ -29,6 +29,7 @@ use synod_transport::service::Service;
 use synod_transport::store::{LogStore, SnapshotStore, StoreError};
 use synod_transport::time::Instant;
 
+use crate::control::{Commands, Mailbox};
 use crate::error::NodeError;
 use crate::options::Options;
 use crate::shared::{Request, Shared};
@@ -52,6 +53,7 @@ pub(crate) struct Driver<M: Machine, S, N, V> {
     service: V,
     snapshots: Snapshots,
     callers: Callers<V>,
+    commands: Commands<M>,
     options: Options,
     shared: Arc<Shared<V>>,
     status: Status,
@@ -62,7 +64,7 @@ pub(crate) struct Driver<M: Machine, S, N, V> {
     frames: Vec<Received>,
 }
 
-impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N, V> {
+impl<M: Machine + 'static, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N, V> {
     pub(crate) fn new(
         machine: M,
         store: S,
@@ -70,6 +72,7 @@ impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N
         snapshots: Option<Box<dyn SnapshotStore + Send>>,
         network: N,
         options: Options,
+        mailbox: Mailbox,
     ) -> Result<Self, NodeError> {
         let (snapshots, applied) = Snapshots::open(snapshots, &mut service, &store.summary())?;
         check_service(&service)?;
@@ -81,7 +84,8 @@ impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N
             snapshots,
             callers: Callers::new(),
             options,
-            shared: Arc::new(Shared::new(status.clone())),
+            shared: Arc::new(Shared::new(status.clone(), Arc::clone(&mailbox.signal))),
+            commands: Commands::new(mailbox),
             status,
             origin: std::time::Instant::now(),
             last_wake: Instant::ZERO,
@@ -114,6 +118,7 @@ impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N
             is_busy |= self.store_snapshots()?;
             is_busy |= self.take_frames(cx)?;
             is_busy |= self.take_requests()?;
+            is_busy |= self.take_command()?;
             is_busy |= self.check_timer()?;
             self.handle_events();
             self.send_frames()?;
@@ -124,6 +129,7 @@ impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N
             self.status.snapshot_error.clone_from(&self.snapshots.error);
             self.shared.publish(&self.status);
             self.callers.answer(&self.service, self.host.applied());
+            self.commands.answer();
             if !is_busy {
                 let due = if self.host.has_room() { self.wake_at() } else { Instant::MAX };
                 self.shared.signal.wait(due.since(self.now()).min(LONGEST_SLEEP));
@@ -224,6 +230,15 @@ impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N
         Ok(true)
     }
 
+    fn take_command(&mut self) -> Result<bool, NodeError> {
+        let tag = self.last_tag.next();
+        let next = self.host.has_room().then(|| self.commands.next(tag));
+        let Some(command) = next.flatten() else { return Ok(false) };
+        self.last_tag = tag;
+        self.host.command(self.now(), tag, command)?;
+        Ok(true)
+    }
+
     fn check_timer(&mut self) -> Result<bool, NodeError> {
         let now = self.now();
         let is_due = self.host.has_room() && self.wake_at() <= now;
@@ -242,6 +257,7 @@ impl<M: Machine, S: LogStore, N: Transport + Inbound, V: Service> Driver<M, S, N
                 (self.status.role, self.status.term, self.status.leader) = (role, term, leader);
             }
             self.callers.handle(&event, self.host.apply_through());
+            self.commands.handle(event);
         }
     }
 

@@ -37,12 +37,15 @@ pub enum CallError {
         /// The longest command allowed.
         limit: usize,
     },
-    /// The protocol has no proposals, or no linearizable reads.
+    /// The protocol has no proposals or no linearizable reads, or can't carry out this command.
     #[error("the protocol does not support this request")]
     Unsupported,
     /// The node has ended with this error.
     #[error("the node has failed: {0}")]
     Failed(#[source] NodeError),
+    /// The node of a [`Control`](crate::Control) has stopped or failed, or its builder was dropped.
+    #[error("the node has stopped")]
+    Stopped,
 }
 
 impl From<machine::Refusal> for CallError {
@@ -50,6 +53,7 @@ impl From<machine::Refusal> for CallError {
         match reason {
             machine::Refusal::NotLeader { leader } => Self::NotLeader { leader },
             machine::Refusal::Busy => Self::Busy,
+            machine::Refusal::Unknown => Self::Unknown,
             _ => Self::Unsupported,
         }
     }

@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod control;
 mod driver;
 mod error;
 mod node;
@@ -9,6 +10,7 @@ mod status;
 mod sync;
 mod tcp;
 
+pub use control::Control;
 pub use error::{CallError, ConnectionError, NodeError, Refusal};
 pub use node::{Node, NodeBuilder};
 pub use options::Options;

@@ -14,6 +14,7 @@ use synod_transport::net::{Inbound, Transport};
 use synod_transport::service::Service;
 use synod_transport::store::{LogStore, SnapshotStore};
 
+use crate::control::{Control, Mailbox};
 use crate::driver::Driver;
 use crate::error::{CallError, NodeError};
 use crate::options::Options;
@@ -39,12 +40,20 @@ pub struct NodeBuilder<M, S, V> {
     service: V,
     snapshots: Option<Box<dyn SnapshotStore + Send>>,
     options: Options,
+    mailbox: Mailbox,
 }
 
 impl<V: Service + Send + 'static> Node<V> {
     /// Returns a builder for a node. It takes a protocol, the log store whose summary the protocol was created from, and a service.
     pub fn builder<M: Machine, S: LogStore>(machine: M, store: S, service: V) -> NodeBuilder<M, S, V> {
-        NodeBuilder { machine, store, service, snapshots: None, options: Options::default() }
+        NodeBuilder {
+            machine,
+            store,
+            service,
+            snapshots: None,
+            options: Options::default(),
+            mailbox: Mailbox::new(),
+        }
     }
 
     /// Replicates a command, and returns the service's reply once a quorum has stored the command and this node has applied it.
@@ -188,14 +197,19 @@ where
         Self { options: options.clamped(), ..self }
     }
 
+    /// Returns a handle for the protocol's own commands, such as membership changes.
+    pub fn control(&self) -> Control<M> {
+        self.mailbox.control()
+    }
+
     /// Restores the service from the latest snapshot, and runs the node on a new thread.
     ///
     /// # Errors
     /// A [`NodeError`] if the snapshot can't be restored, the stores don't fit together, or the service needs what this driver lacks.
     pub fn start(self, network: impl Transport + Inbound + Send + 'static) -> Result<Node<V>, NodeError> {
-        let Self { machine, store, service, snapshots, options } = self;
+        let Self { machine, store, service, snapshots, options, mailbox } = self;
         let id = machine.id();
-        let driver = Driver::new(machine, store, service, snapshots, network, options.clone())?;
+        let driver = Driver::new(machine, store, service, snapshots, network, options.clone(), mailbox)?;
         let shared = driver.shared();
         let own = Arc::clone(&shared);
         let run = move || {

@@ -54,9 +54,9 @@ pub(crate) struct State<V> {
 }
 
 impl<V> Shared<V> {
-    pub(crate) fn new(status: Status) -> Self {
+    pub(crate) fn new(status: Status, signal: Arc<Signal>) -> Self {
         let state = State { requests: VecDeque::new(), status, must_stop: false, failure: None };
-        Self { state: Mutex::new(state), changed: Condvar::new(), signal: Arc::default() }
+        Self { state: Mutex::new(state), changed: Condvar::new(), signal }
     }
 
     pub(crate) fn publish(&self, status: &Status) {

@@ -436,6 +436,14 @@ impl<L: ReplicatedLog<H>, H: ConfigurationHistory> Machine for Quiescent<L, H> {
         self.protocol.id()
     }
 
+    fn resignation(&self) -> Option<Self::Command> {
+        self.protocol.resignation()
+    }
+
+    fn is_learner(&self) -> bool {
+        self.protocol.is_learner()
+    }
+
     fn configuration_at(&self, index: LogIndex) -> Option<(Position, Bytes)> {
         self.protocol.configuration_at(index)
     }

@@ -45,6 +45,7 @@ impl From<Refusal> for ProposeError {
         match reason {
             Refusal::NotLeader { leader } => Self::NotLeader { leader },
             Refusal::Busy => Self::Busy,
+            Refusal::Unknown => Self::Unknown,
             _ => Self::Unsupported,
         }
     }
@@ -85,6 +86,7 @@ impl From<Refusal> for ReadError {
         match reason {
             Refusal::NotLeader { leader } => Self::NotLeader { leader },
             Refusal::Busy => Self::Busy,
+            Refusal::Unknown => Self::Unavailable,
             _ => Self::Unsupported,
         }
     }
@@ -94,7 +96,8 @@ impl From<Refusal> for ReadError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommandError {
-    /// The protocol refused the command, or too many commands wait for an answer. Nothing happened.
+    /// The protocol refused the command, or too many commands wait for an answer. Nothing happened, except
+    /// after [`Refusal::Unknown`]: then the command may take effect.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The node has stopped. The command may have taken effect.

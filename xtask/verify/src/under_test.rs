@@ -89,6 +89,14 @@ where
         on_either!(self, machine => machine.id())
     }
 
+    fn resignation(&self) -> Option<Self::Command> {
+        on_either!(self, machine => machine.resignation())
+    }
+
+    fn is_learner(&self) -> bool {
+        on_either!(self, machine => machine.is_learner())
+    }
+
     fn configuration_at(&self, index: LogIndex) -> Option<(Position, Bytes)> {
         on_either!(self, machine => machine.configuration_at(index))
     }
