@@ -1,1 +1,221 @@
-//! A log store from a few blocking methods.
+//! A log store from two blocking methods.
+//!
+//! A [`LogStore`] must never wait for a sync, must return entries that aren't durable yet, and has subtle
+//! rules for truncating and purging. [`ThreadedLog`] does all that for any database with transactions. You
+//! implement [`BlockingLog`], which is a table of opaque values with integer keys.
+//!
+//! ```text
+//!  driver ──submit──▶ ThreadedLog ──all waiting batches──▶ thread ──one transaction──▶ BlockingLog
+//!         ◀──read──── recent entries ◀───older entries──── thread ◀───────────────────
+//! ```
+
+mod blocking;
+mod record;
+mod table;
+mod window;
+mod worker;
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use synod_transport::ids::{LogIndex, WriteId};
+use synod_transport::log::Entry;
+use synod_transport::store::{Batch, FileProbe, LogStore, LogSummary, Receipt, StoreError};
+
+pub use blocking::{BlockingLog, LogError};
+use record::Header;
+use table::Change;
+use window::{Window, cost_bytes};
+use worker::Worker;
+
+/// How much memory a [`ThreadedLog`] uses. Each entry counts with its payload and about 64 bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct LogOptions {
+    /// While this many bytes aren't durable, the log accepts no further batch. Zero counts as one.
+    ///
+    /// Default: 16 MiB, so that a transaction takes a fraction of a second.
+    pub in_flight_bytes: usize,
+    /// How many bytes of the newest entries stay in memory, even if they are durable.
+    ///
+    /// Default: 32 MiB, so that only a replica that is more than a transaction behind needs the database.
+    pub recent_bytes: usize,
+}
+
+impl Default for LogOptions {
+    fn default() -> Self {
+        Self { in_flight_bytes: 16 << 20, recent_bytes: 32 << 20 }
+    }
+}
+
+/// A [`LogStore`] that runs a [`BlockingLog`] on a thread of its own. It needs no async runtime.
+///
+/// - The batches that arrive during one transaction form the next one.
+/// - Reading [recent entries](LogOptions::recent_bytes) never waits. Reading older ones waits for the
+///   database, and so for the transaction in progress.
+/// - Every error or panic of the database is [`StoreError::Fatal`], and nothing is written after it.
+/// - Dropping the log waits until the submitted batches are written and the database is dropped.
+pub struct ThreadedLog {
+    /// The log with all submitted batches.
+    summary: LogSummary,
+    last: LogIndex,
+    /// Invariant: all earlier entries of the log are in the database, and no batch in flight changes them.
+    window: Window,
+    /// The size of each batch without a receipt.
+    in_flight: VecDeque<(WriteId, usize)>,
+    in_flight_bytes: usize,
+    submitted: WriteId,
+    reported: WriteId,
+    options: LogOptions,
+    probe: Option<Arc<FileProbe>>,
+    worker: Worker,
+}
+
+impl ThreadedLog {
+    /// Starts the thread, and blocks while it reads and checks the whole log. If the table is empty, a few
+    /// transactions first test how it sorts and removes keys.
+    ///
+    /// # Errors
+    /// [`StoreError::Fatal`] if the database fails or doesn't pass that test, or if a value is missing,
+    /// surplus, damaged, out of order or from a newer release. An existing log is left unchanged.
+    pub fn open(database: impl BlockingLog) -> Result<Self, StoreError> {
+        Self::open_with(database, LogOptions::default())
+    }
+
+    /// Like [`open`](Self::open), with other limits.
+    pub fn open_with(database: impl BlockingLog, options: LogOptions) -> Result<Self, StoreError> {
+        let (worker, opened) = Worker::start(Box::new(database), options.recent_bytes)?;
+        Ok(Self {
+            last: opened.summary.last().index,
+            summary: opened.summary,
+            window: opened.window,
+            in_flight: VecDeque::new(),
+            in_flight_bytes: 0,
+            submitted: WriteId::ZERO,
+            reported: WriteId::ZERO,
+            options,
+            probe: opened.probe.map(Arc::new),
+            worker,
+        })
+    }
+
+    /// Updates the summary and the window, and returns what the database has to do.
+    fn apply(&mut self, batch: Batch<'_>) -> Change {
+        let Batch { id, truncate_from, append, hard_state, purge_through } = batch;
+        if let Some(from) = truncate_from {
+            self.summary.truncate(from);
+            self.last = from.previous();
+            self.window.keep(self.summary.base.index, self.last);
+        }
+        let kept = self.last;
+        for entry in append.iter() {
+            self.summary.push_entry(entry.into());
+            self.window.push(id, entry.clone());
+            self.last = entry.position.index;
+        }
+        self.summary.hard_state = hard_state.or(self.summary.hard_state);
+        if let Some(through) = purge_through {
+            self.summary.purge(through);
+            self.last = self.summary.last().index;
+            self.window.keep(self.summary.base.index, self.last);
+        }
+        let header = Header { base: self.summary.base, last: self.last, hard_state: self.summary.hard_state };
+        Change::new(kept, std::mem::take(append), header)
+    }
+
+    /// Estimates the entry at which the payloads from `first` on exceed `max_bytes`.
+    fn page_end(&self, first: LogIndex, max_bytes: usize) -> LogIndex {
+        let (mut end, mut bytes) = (self.summary.base.index, 0usize);
+        for run in &self.summary.runs {
+            if end.next() >= first {
+                bytes = bytes.saturating_add(run.bytes as usize);
+            }
+            end = end.plus(run.count.into());
+            if bytes > max_bytes {
+                break;
+            }
+        }
+        end
+    }
+}
+
+impl LogStore for ThreadedLog {
+    fn summary(&self) -> LogSummary {
+        self.summary.clone()
+    }
+
+    fn has_room(&self) -> bool {
+        self.in_flight_bytes < self.options.in_flight_bytes.max(1) || self.worker.check().is_err()
+    }
+
+    fn submit(&mut self, batch: Batch<'_>) -> Result<(), StoreError> {
+        self.worker.check()?;
+        if batch.id != self.submitted.next() {
+            return Err(StoreError::Misuse("write ids must increase by one"));
+        }
+        batch.check(self.summary.base.index, self.last)?;
+        if !self.has_room() {
+            return Err(StoreError::Full);
+        }
+        let bytes = size_of::<Change>() + batch.append.iter().map(cost_bytes).sum::<usize>();
+        self.submitted = batch.id;
+        self.in_flight.push_back((batch.id, bytes));
+        self.in_flight_bytes += bytes;
+        let change = self.apply(batch);
+        self.worker.write(self.submitted, change);
+        Ok(())
+    }
+
+    fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
+        self.reported = ready!(self.worker.poll(self.reported, cx.waker()))?;
+        let durable = self.in_flight.partition_point(|(id, _)| *id <= self.reported);
+        self.in_flight_bytes -= self.in_flight.drain(..durable).map(|(_, bytes)| bytes).sum::<usize>();
+        self.window.evict(self.reported, self.options.recent_bytes);
+        Poll::Ready(Ok(Receipt::attest(self.reported)))
+    }
+
+    fn read(
+        &self,
+        first: LogIndex,
+        last: LogIndex,
+        max_bytes: usize,
+        out: &mut Vec<Entry>,
+    ) -> Result<(), StoreError> {
+        if first > last || first <= self.summary.base.index || last > self.last {
+            return Err(StoreError::Missing { first, last });
+        }
+        let (mut found, mut bytes) = (Vec::new(), 0usize);
+        let mut take = |entry: Entry| {
+            bytes = bytes.saturating_add(entry.payload.len());
+            let fits = found.is_empty() || bytes <= max_bytes;
+            found.extend(fits.then_some(entry));
+            fits
+        };
+        let last_old = self.window.first().map_or(last, |recent| last.min(recent.previous()));
+        let (mut next, mut fits) = (first, true);
+        while fits && next <= last_old {
+            let end = self.page_end(next, max_bytes).min(last_old);
+            fits = self.worker.read(next, end)?.into_iter().all(&mut take);
+            next = end.next();
+        }
+        if fits {
+            self.window.range(next, last).cloned().all(take);
+        }
+        out.append(&mut found);
+        Ok(())
+    }
+
+    fn file_probe(&self) -> Option<FileProbe> {
+        let probe = Arc::downgrade(self.probe.as_ref()?);
+        Some(Box::new(move || probe.upgrade().map_or(Ok(()), |probe| probe())))
+    }
+}
+
+impl fmt::Debug for ThreadedLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut log = f.debug_struct("ThreadedLog");
+        log.field("base", &self.summary.base).field("last", &self.last).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,124 @@
+//! Maps a log to the user's table, and checks everything that comes back.
+
+use synod_transport::ids::LogIndex;
+use synod_transport::log::Entry;
+
+use super::blocking::{BlockingLog, LogError};
+use super::record::{Header, decode_entry, encode, encode_entry};
+
+/// How many values are read at a time while their sizes are unknown. Each may have a megabyte.
+const PAGE: usize = 64;
+
+/// These are in another order if they are sorted as text or as little-endian bytes.
+const TEST_KEYS: [u64; 5] = [0, 2, 10, 255, 256];
+
+/// The net effect of one or more batches.
+pub(super) struct Change {
+    /// Stored entries after this one are removed.
+    kept: LogIndex,
+    append: Vec<Entry>,
+    header: Header,
+}
+
+impl Change {
+    pub(super) fn new(kept: LogIndex, mut append: Vec<Entry>, header: Header) -> Self {
+        // A purge at a position that the log doesn't contain also removes all later entries.
+        append.retain(|entry| entry.position.index <= header.last);
+        Self { kept: kept.min(header.last), append, header }
+    }
+
+    pub(super) fn then(mut self, later: Self) -> Self {
+        self.append.truncate(self.append.partition_point(|entry| entry.position.index <= later.kept));
+        self.append.extend(later.append);
+        Self { kept: self.kept.min(later.kept), append: self.append, header: later.header }
+    }
+}
+
+pub(super) struct Table<'a> {
+    database: &'a mut dyn BlockingLog,
+    pub(super) header: Header,
+}
+
+impl<'a> Table<'a> {
+    /// Passes all entries to `each`, and fails unless they are exactly those that the header names.
+    pub(super) fn open(
+        database: &'a mut dyn BlockingLog,
+        mut each: impl FnMut(Entry),
+    ) -> Result<Self, LogError> {
+        let first = database.read(0, TEST_KEYS.len() + 1)?;
+        // A crash may have interrupted the test.
+        let is_of_test = |value: &Vec<u8>| TEST_KEYS.iter().any(|key| test_row(*key).1 == *value);
+        let header = match first.first() {
+            Some(value) if !first.iter().all(is_of_test) => Header::decode(value)?,
+            _ => test(database).map(|()| Header::default())?,
+        };
+        // Begin at key 1, to find entries that a purge has left behind.
+        let (mut page, mut last) = (database.read(1, PAGE)?, header.base.index);
+        while !page.is_empty() && last <= header.last {
+            for value in page {
+                last = last.next();
+                each(decode_entry(last, value)?);
+            }
+            page = database.read(last.next().get(), PAGE)?;
+        }
+        if last != header.last {
+            let (expected, causes) = (header.last, "values were lost, or a write wasn't one transaction");
+            return Err(format!("the last entry should be {expected}, but is {last}: {causes}").into());
+        }
+        Ok(Self { database, header })
+    }
+
+    pub(super) fn read(&mut self, first: LogIndex, last: LogIndex) -> Result<Vec<Entry>, LogError> {
+        let (mut entries, mut next) = (Vec::new(), first);
+        while next <= last {
+            let limit = usize::try_from(last.next().since(next))?;
+            let page = self.database.read(next.get(), limit)?;
+            if page.is_empty() {
+                return Err(format!("entry {next} is missing").into());
+            }
+            for value in page.into_iter().take(limit) {
+                entries.push(decode_entry(next, value)?);
+                next = next.next();
+            }
+        }
+        Ok(entries)
+    }
+
+    pub(super) fn write(&mut self, Change { kept, append, header }: Change) -> Result<(), LogError> {
+        let keys = |after: LogIndex, through: LogIndex| after.next().get()..through.next().get();
+        let (old, base) = (self.header, header.base.index);
+        let mut remove = vec![0..1, keys(old.base.index, base.min(old.last)), keys(kept.max(base), old.last)];
+        remove.retain(|keys| !keys.is_empty());
+        let mut insert = vec![header.encode()];
+        insert.extend(append.iter().filter(|entry| entry.position.index > base).map(encode_entry));
+        self.database.write(&remove, &insert)?;
+        self.header = header;
+        Ok(())
+    }
+}
+
+/// Tries an empty table, and leaves it empty. Otherwise a wrong order or range would destroy entries on all
+/// replicas, and show only at their next start.
+fn test(database: &mut dyn BlockingLog) -> Result<(), LogError> {
+    let steps: [(&[_], &[u64], u64, &[u64]); 3] = [
+        (&[0..1, 1..257], &TEST_KEYS, 0, &TEST_KEYS),
+        (&[0..1, 10..255], &[], 2, &[2, 255, 256]),
+        (&[2..3, 255..257], &[], 0, &[]),
+    ];
+    for (remove, insert, from, expected) in steps {
+        database.write(remove, &Vec::from_iter(insert.iter().copied().map(test_row)))?;
+        if !database.read(from, PAGE)?.into_iter().eq(expected.iter().map(|key| test_row(*key).1)) {
+            return Err(format!(
+                "after removing {remove:?} and inserting {insert:?}, a read from key {from} didn't return \
+                 the values of {expected:?}: a BlockingLog must sort keys as numbers, exclude the end of a \
+                 range, and remove before it inserts"
+            )
+            .into());
+        }
+    }
+    Ok(())
+}
+
+fn test_row(key: u64) -> (u64, Vec<u8>) {
+    encode(key, &[b"test"])
+}
