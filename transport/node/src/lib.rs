@@ -3,8 +3,9 @@
 //! # Where to start
 //!
 //! Implement [`Service`] and call [`start`]. Callers use the [`Handle`]: [`Handle::propose`] writes and [`Handle::read`]
-//! reads. The [`Driver`] runs the node.
+//! reads. The [`Driver`] runs the node. A service that awaits a database implements [`AsyncService`].
 
+mod async_service;
 mod background;
 mod chunk_sizes;
 mod control;
@@ -37,6 +38,7 @@ use synod_transport::machine::Machine;
 use synod_transport::net::{Inbound, Transport};
 use synod_transport::store::LogStore;
 
+pub use async_service::{AsyncAdapter, AsyncService, SnapshotReader, SnapshotWriter};
 pub use control::Control;
 pub use driver::Driver;
 pub use error::{CommandError, NodeError, ProposeError, ReadError, SnapshotError};
