@@ -1,4 +1,5 @@
-//! The locks that 2078c7b4 has stored in Redis, without a server. PostgreSQL's values have the same format. `xtask/databases` loads both dumps into real servers.
+//! The locks that 2078c7b4 and 5a67fd69 have stored in Redis, without a server.
+//! PostgreSQL's values have the same format. `xtask/databases` loads both dumps into real servers.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,11 +31,14 @@ impl LockStore for Dump {
 
 #[tokio::test]
 async fn a_database_keeps_its_holders_tokens_and_saved_values() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/fixtures/v4/redis");
-    let fields =
-        table(&folder.join("dump")).iter().map(|it| (it[0].clone(), from_hex(&it[1]).into())).collect();
-    let locks = Locks::on(Dump(Mutex::new(fields)));
-    for _ in 0..2 {
-        check_locks(&locks, &folder).await;
+    for version in ["v4", "v5"] {
+        let folder =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/compat/fixtures/{version}/redis"));
+        let fields =
+            table(&folder.join("dump")).iter().map(|it| (it[0].clone(), from_hex(&it[1]).into())).collect();
+        let locks = Locks::on(Dump(Mutex::new(fields)));
+        for _ in 0..2 {
+            check_locks(&locks, &folder).await;
+        }
     }
 }

@@ -19,8 +19,9 @@ use tempfile::TempDir;
 use ledger::{COUNTS, Ledger, Whole, command};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// Written by 9fda05c, d5204a4 and 2078c7b4.
-const VERSIONS: [(&str, Format); 3] = [("v2", Format::Postcard), ("v3", Format::Cbor), ("v4", Format::Cbor)];
+/// Written by 9fda05c, d5204a4, 2078c7b4 and 5a67fd69.
+const VERSIONS: [(&str, Format); 4] =
+    [("v2", Format::Postcard), ("v3", Format::Cbor), ("v4", Format::Cbor), ("v5", Format::Cbor)];
 
 fn unpack(version: &str, name: &str) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
@@ -157,14 +158,14 @@ async fn registers_keep_their_values() {
 
 #[tokio::test]
 async fn a_node_keeps_its_locks_registers_and_groups() {
-    for version in ["v3", "v4"] {
+    for version in ["v3", "v4", "v5"] {
         services_continue(unpack(version, "services").path(), "data").await;
     }
 }
 
 #[tokio::test]
 async fn a_backup_restores_its_locks_registers_and_groups() {
-    for version in ["v3", "v4"] {
+    for version in ["v3", "v4", "v5"] {
         let folder = unpack(version, "services");
         synod::backup::restore(folder.path().join("backup"), folder.path().join("restored"), |_, _| ())
             .unwrap();

@@ -1,4 +1,5 @@
-//! Opens a data directory and a backup of release 2078c7b4, with migrations and pending timers. `fixtures/generate.rs` says what is in them.
+//! Opens data directories and backups of the releases, with migrations and pending timers.
+//! `fixtures/generate.rs` says what is in them.
 
 mod notes;
 mod signatures;
@@ -12,29 +13,39 @@ use tempfile::TempDir;
 
 use notes::{Command, InMemory, Texts};
 
+/// Written by 2078c7b4 and 5a67fd69. Only the second has the SQL of its migrations in the log.
+const VERSIONS: [&str; 2] = ["v4", "v5"];
+
 #[tokio::test]
 async fn a_database_keeps_its_rows_and_timers() {
-    continues(unpack().path(), "data").await;
+    for version in VERSIONS {
+        continues(unpack(version).path(), "data").await;
+    }
 }
 
 #[tokio::test]
 async fn the_snapshot_and_the_log_yield_the_same_times_and_random_numbers() {
-    let folder = unpack();
-    std::fs::remove_dir_all(folder.path().join("data/replica-state/default")).unwrap();
-    continues(folder.path(), "data").await;
+    for version in VERSIONS {
+        let folder = unpack(version);
+        std::fs::remove_dir_all(folder.path().join("data/replica-state/default")).unwrap();
+        continues(folder.path(), "data").await;
+    }
 }
 
 #[tokio::test]
 async fn a_backup_restores_its_rows_and_timers() {
-    let folder = unpack();
-    synod::backup::restore(folder.path().join("backup"), folder.path().join("restored"), |_, _| ()).unwrap();
-    continues(folder.path(), "restored").await;
+    for version in VERSIONS {
+        let folder = unpack(version);
+        synod::backup::restore(folder.path().join("backup"), folder.path().join("restored"), |_, _| ())
+            .unwrap();
+        continues(folder.path(), "restored").await;
+    }
 }
 
-fn unpack() -> TempDir {
+fn unpack(version: &str) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/fixtures/v4/notes.tar.gz");
-    synod_kit::output(std::process::Command::new("tar").args(["-xzf", archive, "-C"]).arg(folder.path()))
+    let archive = format!("{}/tests/compat/fixtures/{version}/notes.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    synod_kit::output(std::process::Command::new("tar").args(["-xzf", &archive, "-C"]).arg(folder.path()))
         .unwrap();
     folder
 }
