@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Prints the path of `client.rs`, compiled against release 2078c7b4 from the git history. The program is cached in the user's data directory.
+# Usage: build.sh COMMIT
+# Prints the path of `client.rs`, compiled against that release from the git history. The program is cached in the user's data directory.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
-release=2078c7b4 source=$PWD/xtask/databases/release/client.rs
+release=$1 source=$PWD/xtask/databases/release/client.rs
 cache=${XDG_DATA_HOME:-$HOME/.local/share}/synod/$release
 program=$cache/lock-client-$(git hash-object "$source")
 mkdir -p "$cache"

@@ -1,4 +1,4 @@
-//! A client of locks that `build.sh` compiles against release 2078c7b4. It takes a URL, and answers each command on its input with a line.
+//! A client of locks that `build.sh` compiles against a release. It takes a URL, and answers each command on its input with a line.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The locks that release 2078c7b4 has stored, its clients, and its signatures. The dumps are among the fixtures of `synod`.
+//! The locks that releases 2078c7b4 and 5a67fd69 have stored, their clients, and their signatures.
+//! The dumps are among the fixtures of `synod`.
 
 use std::process::Command;
 use std::time::Duration;
@@ -12,12 +13,18 @@ use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
 
 use crate::server::{Kind, Server};
 
-const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../synod/tests/compat/fixtures/v4");
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../synod/tests/compat/fixtures");
 const TTL: Duration = Duration::from_secs(2);
 
 pub(crate) async fn stored_locks_continue(kind: Kind) {
+    for version in ["v4", "v5"] {
+        dump_continues(kind, version).await;
+    }
+}
+
+async fn dump_continues(kind: Kind, version: &str) {
     let folder = format!("{kind:?}").to_lowercase();
-    let read = |file| std::fs::read_to_string(format!("{FIXTURES}/{folder}/{file}")).unwrap();
+    let read = |file| std::fs::read_to_string(format!("{FIXTURES}/{version}/{folder}/{file}")).unwrap();
     let server = Server::new(kind, &[]).await;
     load(&server, &read("dump")).await;
     let (locks, tokens) = (kind.locks(server.address, TTL).await, read("tokens"));
@@ -33,9 +40,15 @@ pub(crate) async fn stored_locks_continue(kind: Kind) {
 }
 
 pub(crate) async fn clients_of_the_release_exclude_ours(kind: Kind) {
+    for commit in ["2078c7b4", "5a67fd69"] {
+        client_excludes_ours(kind, commit).await;
+    }
+}
+
+async fn client_excludes_ours(kind: Kind, commit: &str) {
     let server = Server::new(kind, &[]).await;
     let build = concat!(env!("CARGO_MANIFEST_DIR"), "/release/build.sh");
-    let program = block_in_place(|| output(&mut Command::new(build))).unwrap();
+    let program = block_in_place(|| output(Command::new(build).arg(commit))).unwrap();
     let mut old = Piped::start(Command::new(program.trim()).arg(kind.url(server.address))).unwrap();
     let mut ask = |command: &str| {
         old.send(command).unwrap();

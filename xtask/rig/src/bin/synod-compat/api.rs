@@ -36,6 +36,9 @@ pub(crate) fn check(root: &Path) -> Result<bool> {
             holds &= compare(&checker, package, &before, &after)?;
         }
     }
+    for package in new.published.keys().filter(|package| !old.published.contains_key(*package)) {
+        println!("{package}: new since the release");
+    }
     Ok(holds)
 }
 

@@ -9,11 +9,13 @@ use anyhow::{Context as _, Result};
 use crate::cargo::{Workspace, api_file, output};
 use crate::cluster::BOOKING;
 
-pub(crate) const LATEST: &str = "2078c7b4";
+pub(crate) const LATEST: &str = "5a67fd69";
 /// The releases that allow a rolling upgrade. 9390a1f has another handshake.
-pub(crate) const UPGRADABLE: [&str; 3] = ["9fda05c", "d5204a4", LATEST];
+pub(crate) const UPGRADABLE: [&str; 4] = ["9fda05c", "d5204a4", "2078c7b4", LATEST];
 /// The releases that have groups, and so `synod-shards`.
-pub(crate) const WITH_GROUPS: [&str; 2] = ["d5204a4", LATEST];
+pub(crate) const WITH_GROUPS: [&str; 3] = ["d5204a4", "2078c7b4", LATEST];
+/// The releases that have `synod-sqlite`, and so `synod-booking`.
+pub(crate) const WITH_SQLITE: [&str; 2] = ["2078c7b4", LATEST];
 
 /// Extracts a release into `target/compat`. It gets the flags and profiles of this workspace, so that they can share compiled dependencies.
 pub(crate) fn extract(root: &Path, commit: &str) -> Result<Workspace> {
@@ -43,9 +45,9 @@ pub(crate) fn programs(root: &Path, commit: &str) -> Result<PathBuf> {
     cached(commit, "bin", files, || extract(root, commit)?.build_release(&packages))
 }
 
-/// The directory with the latest release's `synod-booking`.
-pub(crate) fn booking(root: &Path) -> Result<PathBuf> {
-    cached(LATEST, "booking", [BOOKING.to_owned()], || extract(root, LATEST)?.build_release(&[BOOKING]))
+/// The directory with a release's `synod-booking`.
+pub(crate) fn booking(root: &Path, commit: &str) -> Result<PathBuf> {
+    cached(commit, "booking", [BOOKING.to_owned()], || extract(root, commit)?.build_release(&[BOOKING]))
 }
 
 /// The directory with the latest release's API. Its format depends on the toolchain.

@@ -35,8 +35,14 @@ pub(crate) fn check(root: &Path) -> Result<bool> {
             return Ok(false);
         }
     }
-    let (old, new) = (release::booking(root)?, workspace.build(BOOKING)?);
-    passes(&format!("{} with SQLite", release::LATEST), "raft", |cluster| run_sqlite(cluster, &old, &new))
+    let new = workspace.build(BOOKING)?;
+    for commit in release::WITH_SQLITE {
+        let old = release::booking(root, commit)?;
+        if !passes(&format!("{commit} with SQLite"), "raft", |cluster| run_sqlite(cluster, &old, &new))? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Runs one upgrade in a new folder, which is kept if it fails.
