@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 
-use super::subject::{Cells, Checked};
+use super::subject::{Cells, list};
 use crate::ids::WriteId;
 use crate::rng::Rng;
 use crate::store::{Cell, CellStore, HardState};
-use crate::testing::log_store::harness::{Harness, Plan, Tally, Violation};
-use crate::testing::log_store::history::{byte, plan};
+use crate::testing::log_store::harness::{Checked, Harness, Tally, Violation};
+use crate::testing::log_store::history::{byte, plan, poll};
+use crate::testing::log_store::model::Plan;
 
 /// Operations per history.
 const STEPS: u64 = 120;
@@ -30,7 +31,7 @@ pub(super) fn run<H: Harness<Store: CellStore>>(harness: H, seed: u64, tally: &m
 fn one<H: Harness<Store: CellStore>>(cells: &mut Cells<'_, H>, rng: &mut Rng) -> Result<bool, Violation> {
     match rng.below(20) {
         0..=9 => {
-            let plan = if rng.below(2) == 0 { Plan::default() } else { plan(rng, &cells.now().log) };
+            let plan = if rng.below(2) == 0 { Plan::default() } else { plan(rng, &cells.it.now) };
             cells.submit(&plan, &random_cells(rng))
         }
         10 => {
@@ -40,9 +41,9 @@ fn one<H: Harness<Store: CellStore>>(cells: &mut Cells<'_, H>, rng: &mut Rng) ->
         11..=13 => cells.read(&key(rng)),
         14 | 15 => {
             let after = Some(key(rng)).filter(|_| rng.below(3) > 0);
-            cells.list(after.as_ref(), usize::try_from(rng.below(6)).unwrap_or_default()).map(drop)
+            list(&mut cells.it, after.as_ref(), usize::try_from(rng.below(6)).unwrap_or_default()).map(drop)
         }
-        16 => cells.poll(),
+        16 => poll(&mut cells.it),
         17 => cells.settle(),
         18 => cells.compare(),
         _ => return cells.crash(),

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::subject::{Cells, Checked, cell};
+use super::subject::{Cells, cell, list};
 use crate::ids::{LogIndex, WriteId};
 use crate::store::{Cell, CellStore, StoreError};
-use crate::testing::log_store::harness::{Harness, Plan, Signal, Tally, append, entry, hard_state};
+use crate::testing::log_store::harness::{Checked, Harness, Signal, Tally, append, entry, hard_state};
+use crate::testing::log_store::model::Plan;
 
 pub(super) fn run<H: Harness<Store: CellStore>>(make: &mut impl FnMut() -> H, tally: &mut Tally) -> Checked {
     new_store(Cells::new("a new store has no cells", make(), tally))?;
@@ -96,7 +97,7 @@ fn pages<H: Harness<Store: CellStore>>(mut it: Cells<'_, H>) -> Checked {
     it.submit(&nothing(), &[Cell::empty(Bytes::from_static(b"ab"))])?;
     for max in 0..=10 {
         let (mut last, mut count): (Option<Bytes>, usize) = (None, 0);
-        while let Some(end) = it.list(last.as_ref(), max)?.pop() {
+        while let Some(end) = list(&mut it.it, last.as_ref(), max)?.pop() {
             last = Some(end.key);
             count += 1;
         }
@@ -104,7 +105,7 @@ fn pages<H: Harness<Store: CellStore>>(mut it: Cells<'_, H>) -> Checked {
         it.it.expect(count == pages, || format!("{count} pages of {max} cells, not {pages}"))?;
     }
     for missing in [&b"ab"[..], b"a\0\0", b"c", b"\xff\xff\xff"] {
-        it.list(Some(&Bytes::from_static(missing)), 2)?;
+        list(&mut it.it, Some(&Bytes::from_static(missing)), 2)?;
     }
     Ok(())
 }
@@ -124,7 +125,7 @@ fn misuse<H: Harness<Store: CellStore>>(mut it: Cells<'_, H>) -> Checked {
 fn survives<H: Harness<Store: CellStore>>(mut it: Cells<'_, H>) -> Checked {
     for (round, body) in [&b"one"[..], b"two", b"three"].into_iter().enumerate() {
         it.submit(&nothing(), &[cell(b"alone", b"ballot", body)])?;
-        let next = it.now().log.last().index.get() + 1;
+        let next = it.it.now.last().index.get() + 1;
         it.submit(&append([entry(1, next, b"entry")]), &[cell(b"with an entry", b"", body)])?;
         if round > 0 {
             it.submit(&nothing(), &[Cell::empty(Bytes::from_static(b"alone"))])?;

@@ -1,47 +1,18 @@
-//! The store under test with its cells, and the reference implementation.
+//! The store under test with its cells.
 
-use core::task::{Poll, Waker};
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use crate::ids::WriteId;
 use crate::store::{Batch, Cell, CellStore, HardState, LogStore, StoreError};
-use crate::testing::log_store::harness::{Harness, Plan, Subject, Tally, Violation};
+use crate::testing::log_store::harness::{Checked, Harness, Subject, Tally, Violation};
 use crate::testing::log_store::history;
-use crate::testing::log_store::model::Model;
-
-pub(super) type Checked = Result<(), Violation>;
-
-/// The content after some batches.
-#[derive(Clone, Default)]
-pub(super) struct State {
-    pub(super) log: Model,
-    pub(super) cells: BTreeMap<Bytes, Cell>,
-}
-
-impl State {
-    fn after(&self, plan: &Plan, cells: &[Cell]) -> Self {
-        let mut next = Self { log: self.log.after(plan), cells: self.cells.clone() };
-        for cell in cells {
-            next.cells.insert(cell.key.clone(), cell.clone());
-        }
-        next.cells.retain(|_, cell| !cell.is_empty());
-        next
-    }
-
-    /// What [`CellStore::list_cells`] must return.
-    fn list(&self, after: Option<&Bytes>, max: usize) -> Vec<Cell> {
-        let behind = self.cells.values().filter(|cell| after.is_none_or(|after| cell.key > *after));
-        behind.take(max).cloned().collect()
-    }
-}
+use crate::testing::log_store::model::Plan;
 
 /// The store under test, and what the suite knows about its cells.
 pub(super) struct Cells<'a, H: Harness> {
     pub(super) it: Subject<'a, H>,
-    /// The first state is durable. Each later one adds a batch without a receipt.
-    states: Vec<State>,
     /// The last write of each key since the store was opened.
     written: BTreeMap<Bytes, WriteId>,
 }
@@ -49,11 +20,7 @@ pub(super) struct Cells<'a, H: Harness> {
 impl<'a, H: Harness<Store: CellStore>> Cells<'a, H> {
     pub(super) fn new(check: &'static str, harness: H, tally: &'a mut Tally) -> Self {
         let it = Subject::new(check, harness, tally);
-        Self { it, states: vec![State::default()], written: BTreeMap::new() }
-    }
-
-    pub(super) fn now(&self) -> State {
-        self.states.last().cloned().unwrap_or_default()
+        Self { it, written: BTreeMap::new() }
     }
 
     /// Submits a batch and checks that its cells were taken or left alone.
@@ -94,10 +61,10 @@ impl<'a, H: Harness<Store: CellStore>> Cells<'a, H> {
         if let Err(error) = self.offer(id, plan, cells)? {
             return self.it.violation(format!("rejected {plan:?} with {cells:?}: {error}"));
         }
-        self.it.submitted = id;
-        self.it.tally.batches += 1;
+        self.it.accepted(plan);
         self.written.extend(cells.iter().map(|cell| (cell.key.clone(), id)));
-        self.states.push(self.now().after(plan, cells));
+        self.it.now.cells.extend(cells.iter().map(|cell| (cell.key.clone(), cell.clone())));
+        self.it.now.cells.retain(|_, cell| !cell.is_empty());
         Ok(())
     }
 
@@ -113,30 +80,12 @@ impl<'a, H: Harness<Store: CellStore>> Cells<'a, H> {
 
     /// Waits until everything submitted is durable.
     pub(super) fn settle(&mut self) -> Checked {
-        self.it.settle()?;
-        self.drop_past();
-        Ok(())
-    }
-
-    /// Asks for a receipt.
-    pub(super) fn poll(&mut self) -> Checked {
-        if let Poll::Ready(Err(error)) = self.it.poll(Waker::noop())? {
-            return self.it.violation(format!("a poll returned {error}"));
-        }
-        self.drop_past();
-        Ok(())
-    }
-
-    /// Removes the states before the last one with a receipt.
-    fn drop_past(&mut self) {
-        let behind = self.it.submitted.get().saturating_sub(self.it.attested.get());
-        let kept = usize::try_from(behind).unwrap_or(usize::MAX).saturating_add(1);
-        self.states.drain(..self.states.len().saturating_sub(kept));
+        self.it.settle()
     }
 
     /// Reads a cell. Checks its content, and that replies wait for the right write.
     pub(super) fn read(&mut self, key: &Bytes) -> Checked {
-        let want = self.now().cells.remove(key).unwrap_or_else(|| Cell::empty(key.clone()));
+        let want = self.it.now.cells.get(key).cloned().unwrap_or_else(|| Cell::empty(key.clone()));
         let (got, waits_for) = match self.it.store()?.cell(key) {
             Ok(found) => found,
             Err(error) => return self.it.violation(format!("reading {key:?} returned {error}")),
@@ -150,7 +99,7 @@ impl<'a, H: Harness<Store: CellStore>> Cells<'a, H> {
         let written = self.written.get(key).copied().unwrap_or_default();
         if waits_for < written && self.it.attested < written {
             // The store claims that the cell is durable, so there must be a receipt.
-            self.poll()?;
+            history::poll(&mut self.it)?;
             let attested = self.it.attested;
             self.it.expect(attested >= written, || {
                 format!("{key:?} waits for {waits_for:?}, but {written:?} stored it and is not durable")
@@ -159,46 +108,39 @@ impl<'a, H: Harness<Store: CellStore>> Cells<'a, H> {
         Ok(())
     }
 
-    /// Lists cells and checks that they are appended to `out`.
-    pub(super) fn list(&mut self, after: Option<&Bytes>, max: usize) -> Result<Vec<Cell>, Violation> {
-        let want = self.now().list(after, max);
-        let marker = cell(b"was here before", b"", b"x");
-        let mut out = vec![marker.clone()];
-        let result = self.it.store()?.list_cells(after, max, &mut out);
-        self.it.tally.reads += 1;
-        self.it.expect(result.is_ok(), || format!("listing cells returned {result:?}"))?;
-        self.it.expect(out.first() == Some(&marker), || "a list changed earlier cells in `out`".into())?;
-        out.remove(0);
-        self.it.expect(out == want, || format!("listed {out:?} after {after:?}, not {want:?}"))?;
-        Ok(out)
-    }
-
     /// Checks that the store has the same content as the reference implementation.
     pub(super) fn compare(&mut self) -> Checked {
-        let now = self.now();
-        history::compare(&mut self.it, &now.log)?;
-        self.list(None, usize::MAX)?;
-        now.cells.keys().try_for_each(|key| self.read(key))
+        history::compare(&mut self.it)?;
+        list(&mut self.it, None, usize::MAX)?.iter().try_for_each(|cell| self.read(&cell.key))
     }
 
     /// Crashes the store and checks that it recovers one of the possible states. Returns false if it loses everything.
     pub(super) fn crash(&mut self) -> Result<bool, Violation> {
-        self.drop_past();
-        if !self.it.crash() {
+        if !self.it.crash(|it| history::compare(it).and_then(|()| list(it, None, usize::MAX)).map(drop))? {
             return Ok(false);
         }
         self.written.clear();
-        let possible = core::mem::take(&mut self.states);
-        let mut result = Ok(());
-        for state in possible.into_iter().rev() {
-            self.states = vec![state];
-            result = self.compare();
-            if result.is_ok() {
-                return Ok(true);
-            }
-        }
-        result.map(|()| true).map_err(|it| Violation { found: format!("after a crash: {}", it.found), ..it })
+        self.compare().map(|()| true)
     }
+}
+
+/// Lists cells and checks that they are appended to `out`.
+pub(super) fn list<H: Harness<Store: CellStore>>(
+    it: &mut Subject<'_, H>,
+    after: Option<&Bytes>,
+    max: usize,
+) -> Result<Vec<Cell>, Violation> {
+    let behind = it.now.cells.values().filter(|cell| after.is_none_or(|after| cell.key > *after));
+    let want: Vec<Cell> = behind.take(max).cloned().collect();
+    let marker = cell(b"was here before", b"", b"x");
+    let mut out = vec![marker.clone()];
+    let result = it.store()?.list_cells(after, max, &mut out);
+    it.tally.reads += 1;
+    it.expect(result.is_ok(), || format!("listing cells returned {result:?}"))?;
+    it.expect(out.first() == Some(&marker), || "a list changed earlier cells in `out`".into())?;
+    out.remove(0);
+    it.expect(out == want, || format!("listed {out:?} after {after:?}, not {want:?}"))?;
+    Ok(out)
 }
 
 /// Creates a cell.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::model::{Model, Plan};
 use crate::ids::{LogIndex, Position, WriteId};
 use crate::log::{Entry, EntryKind};
 use crate::store::{Batch, HardState, LogStore, Receipt, StoreError};
@@ -50,6 +51,8 @@ pub struct Violation {
     /// What the store did and what it should have done.
     pub found: String,
 }
+
+pub(crate) type Checked = Result<(), Violation>;
 
 /// What a run covered. Zeros show what the harness does not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -101,29 +104,25 @@ pub(crate) struct Subject<'a, H: Harness> {
     pub(crate) store: Option<H::Store>,
     pub(crate) submitted: WriteId,
     pub(crate) attested: WriteId,
+    /// The content after all submitted batches.
+    pub(crate) now: Model,
+    /// The content before each batch without a receipt, oldest first. A crash may leave any of them.
+    earlier: Vec<Model>,
     pub(crate) tally: &'a mut Tally,
-}
-
-/// A batch that can be submitted several times.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Plan {
-    pub(crate) truncate_from: Option<LogIndex>,
-    pub(crate) append: Vec<Entry>,
-    pub(crate) hard_state: Option<HardState>,
-    pub(crate) purge_through: Option<Position>,
 }
 
 impl<'a, H: Harness> Subject<'a, H> {
     pub(crate) fn new(check: &'static str, mut harness: H, tally: &'a mut Tally) -> Self {
         let store = Some(harness.create());
-        Self { check, harness, store, submitted: WriteId::ZERO, attested: WriteId::ZERO, tally }
+        let (now, earlier) = Default::default();
+        Self { check, harness, store, submitted: WriteId::ZERO, attested: WriteId::ZERO, now, earlier, tally }
     }
 
     pub(crate) fn violation<T>(&self, found: impl Into<String>) -> Result<T, Violation> {
         Err(Violation { check: self.check, found: found.into() })
     }
 
-    pub(crate) fn expect(&self, kept: bool, found: impl FnOnce() -> String) -> Result<(), Violation> {
+    pub(crate) fn expect(&self, kept: bool, found: impl FnOnce() -> String) -> Checked {
         if kept { Ok(()) } else { self.violation(found()) }
     }
 
@@ -153,7 +152,7 @@ impl<'a, H: Harness> Subject<'a, H> {
     }
 
     /// Submits the next batch, which must be accepted. Waits for the disk first if there is no room.
-    pub(crate) fn submit(&mut self, plan: &Plan) -> Result<(), Violation> {
+    pub(crate) fn submit(&mut self, plan: &Plan) -> Checked {
         if !self.store()?.has_room() {
             self.settle()?;
             let room = self.store()?.has_room();
@@ -163,13 +162,20 @@ impl<'a, H: Harness> Subject<'a, H> {
         if let Err(error) = self.offer(id, plan)? {
             return self.violation(format!("rejected {plan:?} as {id:?}: {error}"));
         }
-        self.submitted = id;
-        self.tally.batches += 1;
+        self.accepted(plan);
         Ok(())
     }
 
+    /// Notes that the store has accepted the next batch.
+    pub(crate) fn accepted(&mut self, plan: &Plan) {
+        self.submitted = self.submitted.next();
+        self.tally.batches += 1;
+        self.earlier.push(self.now.clone());
+        self.now.apply(plan);
+    }
+
     /// Submits a batch that must be rejected and change nothing.
-    pub(crate) fn refuse(&mut self, id: WriteId, plan: &Plan) -> Result<(), Violation> {
+    pub(crate) fn refuse(&mut self, id: WriteId, plan: &Plan) -> Checked {
         let before = self.store()?.summary();
         let result = self.offer(id, plan)?;
         self.expect(matches!(result, Err(StoreError::Misuse(_))), || {
@@ -193,13 +199,15 @@ impl<'a, H: Harness> Subject<'a, H> {
                 format!("a receipt through {through:?}, but only {submitted:?} was submitted")
             })?;
             self.attested = through;
+            let in_flight = usize::try_from(submitted.get() - through.get()).unwrap_or(usize::MAX);
+            self.earlier.drain(..self.earlier.len().saturating_sub(in_flight));
             self.tally.receipts += 1;
         }
         Ok(polled)
     }
 
     /// Waits until there is a receipt for everything submitted.
-    pub(crate) fn settle(&mut self) -> Result<(), Violation> {
+    pub(crate) fn settle(&mut self) -> Checked {
         while self.attested < self.submitted {
             let signal = Arc::new(Signal::default());
             let waker = Waker::from(Arc::clone(&signal));
@@ -216,7 +224,7 @@ impl<'a, H: Harness> Subject<'a, H> {
     }
 
     /// Makes writes durable and waits until the task is woken.
-    pub(crate) fn work_until(&mut self, signal: &Signal) -> Result<(), Violation> {
+    pub(crate) fn work_until(&mut self, signal: &Signal) -> Checked {
         if let Some(store) = &mut self.store {
             self.harness.settle(store);
         }
@@ -243,17 +251,31 @@ impl<'a, H: Harness> Subject<'a, H> {
         Ok(result.map(|()| out))
     }
 
-    /// Crashes the store. Returns false if it loses everything.
-    pub(crate) fn crash(&mut self) -> bool {
-        let lost = self.submitted.get().saturating_sub(self.attested.get());
+    /// Crashes the store, and checks that `compare` accepts one of the possible contents. Returns false if
+    /// this kind of store loses everything.
+    pub(crate) fn crash(&mut self, compare: fn(&mut Self) -> Checked) -> Result<bool, Violation> {
         self.store = self.store.take().and_then(|store| self.harness.crash(store));
-        self.submitted = WriteId::ZERO;
-        self.attested = WriteId::ZERO;
-        if self.store.is_some() {
-            self.tally.crashes += 1;
-            self.tally.unattested += lost;
+        if self.store.is_none() {
+            return Ok(false);
         }
-        self.store.is_some()
+        self.tally.crashes += 1;
+        self.tally.unattested += self.earlier.len() as u64;
+        (self.submitted, self.attested) = (WriteId::ZERO, WriteId::ZERO);
+        self.recover(compare).map(|()| true)
+    }
+
+    /// Continues from the newest of the possible contents that `compare` accepts.
+    pub(crate) fn recover(&mut self, compare: fn(&mut Self) -> Checked) -> Checked {
+        let mut earlier = core::mem::take(&mut self.earlier);
+        let possible = earlier.len() + 1;
+        while let Err(Violation { found, .. }) = compare(self) {
+            let Some(model) = earlier.pop() else {
+                let problem = format!("a crash left none of the {possible} possible states");
+                return self.violation(format!("{problem}; compared with the last receipt: {found}"));
+            };
+            self.now = model;
+        }
+        Ok(())
     }
 }
 

@@ -4,8 +4,8 @@ use core::task::{Poll, Waker};
 
 use bytes::Bytes;
 
-use super::harness::{Harness, Plan, Subject, Tally, Violation};
-use super::model::{Model, without_sizes};
+use super::harness::{Checked, Harness, Subject, Tally, Violation};
+use super::model::{Model, Plan, without_sizes};
 use crate::ids::{LogIndex, Position, WriteId};
 use crate::log::{Entry, EntryKind};
 use crate::rng::Rng;
@@ -14,60 +14,39 @@ use crate::store::{HardState, LogStore, StoreError};
 /// Operations per history.
 const STEPS: u64 = 120;
 
-pub(crate) fn run<H: Harness>(harness: H, seed: u64, tally: &mut Tally) -> Result<(), Violation> {
+pub(crate) fn run<H: Harness>(harness: H, seed: u64, tally: &mut Tally) -> Checked {
     let mut subject = Subject::new("a seeded history", harness, tally);
     let mut rng = Rng::new(seed);
-    // states[0] is durable. Each later state adds a batch without a receipt.
-    let mut states = vec![Model::default()];
     for step in 0..STEPS {
-        one(&mut subject, &mut rng, &mut states)
+        one(&mut subject, &mut rng)
             .map_err(|it| Violation { found: format!("seed {seed}, step {step}: {}", it.found), ..it })?;
         if subject.store.is_none() {
             return Ok(());
         }
     }
     subject.settle()?;
-    settled(&subject, &mut states);
-    compare(&mut subject, newest(&states)?)
+    compare(&mut subject)
 }
 
-fn one<H: Harness>(
-    subject: &mut Subject<'_, H>,
-    rng: &mut Rng,
-    states: &mut Vec<Model>,
-) -> Result<(), Violation> {
-    let now = newest(states)?.clone();
+fn one<H: Harness>(subject: &mut Subject<'_, H>, rng: &mut Rng) -> Checked {
+    let now = subject.now.clone();
     match rng.below(20) {
-        0..=10 => {
-            let plan = plan(rng, &now);
-            subject.submit(&plan)?;
-            states.push(now.after(&plan));
-        }
-        11 => misuse(subject, rng, &now)?,
-        12..=14 => read(subject, rng, &now)?,
-        15 | 16 => {
-            if let Poll::Ready(Err(error)) = subject.poll(Waker::noop())? {
-                return subject.violation(format!("a poll returned {error}"));
-            }
-        }
-        17 => subject.settle()?,
-        18 => compare(subject, &now)?,
-        _ => return crash(subject, states),
+        0..=10 => subject.submit(&plan(rng, &now)),
+        11 => misuse(subject, rng, &now),
+        12..=14 => read(subject, rng, &now),
+        15 | 16 => poll(subject),
+        17 => subject.settle(),
+        18 => compare(subject),
+        _ => subject.crash(compare).map(drop),
     }
-    settled(subject, states);
-    Ok(())
 }
 
-/// Removes the states before the last one with a receipt.
-fn settled<H: Harness>(subject: &Subject<'_, H>, states: &mut Vec<Model>) {
-    let behind = usize::try_from(subject.submitted.get() - subject.attested.get()).unwrap_or(usize::MAX);
-    let passed = states.len().saturating_sub(1).saturating_sub(behind);
-    states.drain(..passed);
-}
-
-fn newest(states: &[Model]) -> Result<&Model, Violation> {
-    let check = "a seeded history";
-    states.last().ok_or(Violation { check, found: "the suite lost its model".into() })
+/// Asks for a receipt.
+pub(crate) fn poll<H: Harness>(subject: &mut Subject<'_, H>) -> Checked {
+    match subject.poll(Waker::noop())? {
+        Poll::Ready(Err(error)) => subject.violation(format!("a poll returned {error}")),
+        _ => Ok(()),
+    }
 }
 
 /// Creates a random valid batch.
@@ -121,7 +100,7 @@ pub(crate) fn byte(rng: &mut Rng) -> u8 {
     u8::try_from(rng.below(256)).unwrap_or_default()
 }
 
-fn misuse<H: Harness>(subject: &mut Subject<'_, H>, rng: &mut Rng, now: &Model) -> Result<(), Violation> {
+fn misuse<H: Harness>(subject: &mut Subject<'_, H>, rng: &mut Rng, now: &Model) -> Checked {
     let (next, last) = (subject.submitted.next(), now.last());
     let good = plan(rng, now);
     let beyond = LogIndex::new(last.index.get() + rng.between(2, 9));
@@ -136,7 +115,7 @@ fn misuse<H: Harness>(subject: &mut Subject<'_, H>, rng: &mut Rng, now: &Model) 
     }
 }
 
-fn read<H: Harness>(subject: &mut Subject<'_, H>, rng: &mut Rng, now: &Model) -> Result<(), Violation> {
+fn read<H: Harness>(subject: &mut Subject<'_, H>, rng: &mut Rng, now: &Model) -> Checked {
     let (base, last) = (now.base.index.get(), now.last().index.get());
     let first = rng.between(base.saturating_sub(1), last + 2);
     let to = rng.between(first.saturating_sub(1), last + 2);
@@ -159,7 +138,7 @@ pub(crate) fn within_limit<H: Harness>(
     got: &[Entry],
     want: &[Entry],
     limit: usize,
-) -> Result<(), Violation> {
+) -> Checked {
     subject
         .expect(want.get(..got.len()) == Some(got), || format!("read {got:?}, not the first of {want:?}"))?;
     let before_last: usize = got.iter().rev().skip(1).map(|it| it.payload.len()).sum();
@@ -172,7 +151,8 @@ pub(crate) fn within_limit<H: Harness>(
 }
 
 /// Checks that the store has the same content as the reference implementation.
-pub(crate) fn compare<H: Harness>(subject: &mut Subject<'_, H>, model: &Model) -> Result<(), Violation> {
+pub(crate) fn compare<H: Harness>(subject: &mut Subject<'_, H>) -> Checked {
+    let model = subject.now.clone();
     let (got, want) = (without_sizes(subject.store()?.summary()), model.summary());
     subject.expect(got == want, || format!("summary {got:?}, not {want:?}"))?;
     if let (Some(first), Some(last)) = (model.entries.first(), model.entries.last()) {
@@ -182,30 +162,4 @@ pub(crate) fn compare<H: Harness>(subject: &mut Subject<'_, H>, model: &Model) -
         })?;
     }
     Ok(())
-}
-
-/// Crashes the store and checks that it recovers one of the possible states.
-pub(crate) fn crash<H: Harness>(
-    subject: &mut Subject<'_, H>,
-    states: &mut Vec<Model>,
-) -> Result<(), Violation> {
-    settled(subject, states);
-    if !subject.crash() {
-        return Ok(());
-    }
-    let summary = without_sizes(subject.store()?.summary());
-    let mut problem =
-        format!("after a crash: {summary:?}, which is none of the {} possible states", states.len());
-    for model in states.iter().rev() {
-        if model.summary() == summary {
-            match compare(subject, model) {
-                Ok(()) => {
-                    *states = vec![model.clone()];
-                    return Ok(());
-                }
-                Err(violation) => problem = violation.found,
-            }
-        }
-    }
-    subject.violation(problem)
 }

@@ -1,9 +1,21 @@
 //! The reference implementation: the content of a log store as plain values.
 
-use super::harness::Plan;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
 use crate::ids::{LogIndex, Position};
 use crate::log::Entry;
-use crate::store::{HardState, LogSummary};
+use crate::store::{Cell, HardState, LogSummary};
+
+/// A batch that can be submitted several times.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Plan {
+    pub(crate) truncate_from: Option<LogIndex>,
+    pub(crate) append: Vec<Entry>,
+    pub(crate) hard_state: Option<HardState>,
+    pub(crate) purge_through: Option<Position>,
+}
 
 /// The content after some batches.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -11,6 +23,7 @@ pub(crate) struct Model {
     pub(crate) base: Position,
     pub(crate) entries: Vec<Entry>,
     pub(crate) hard_state: Option<HardState>,
+    pub(crate) cells: BTreeMap<Bytes, Cell>,
 }
 
 impl Model {
@@ -19,21 +32,18 @@ impl Model {
         self.entries.last().map_or(self.base, |entry| entry.position)
     }
 
-    /// The content after another batch, which must fit.
-    #[must_use]
-    pub(crate) fn after(&self, plan: &Plan) -> Self {
-        let mut next = self.clone();
+    /// Applies a batch, which must fit.
+    pub(crate) fn apply(&mut self, plan: &Plan) {
         if let Some(from) = plan.truncate_from {
-            next.entries.retain(|entry| entry.position.index < from);
+            self.entries.retain(|entry| entry.position.index < from);
         }
-        next.entries.extend(plan.append.iter().cloned());
-        next.hard_state = plan.hard_state.or(next.hard_state);
-        if let Some(through) = plan.purge_through.filter(|through| through.index > next.base.index) {
-            let contained = next.entries.iter().any(|entry| entry.position == through);
-            next.entries.retain(|entry| contained && entry.position.index > through.index);
-            next.base = through;
+        self.entries.extend(plan.append.iter().cloned());
+        self.hard_state = plan.hard_state.or(self.hard_state);
+        if let Some(through) = plan.purge_through.filter(|through| through.index > self.base.index) {
+            let contained = self.entries.iter().any(|entry| entry.position == through);
+            self.entries.retain(|entry| contained && entry.position.index > through.index);
+            self.base = through;
         }
-        next
     }
 
     /// The summary that a store with this content must return.

@@ -5,14 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::harness::{Harness, Plan, Signal, Subject, Tally, Violation, append, entry, hard_state};
-use super::history::{compare, crash, within_limit};
-use super::model::Model;
+use super::harness::{Checked, Harness, Signal, Subject, Tally, append, entry, hard_state};
+use super::history::{compare, within_limit};
+use super::model::Plan;
 use crate::ids::{LogIndex, Position, WriteId};
 use crate::log::Entry;
 use crate::store::{LogStore, StoreError};
-
-type Checked = Result<(), Violation>;
 
 pub(super) fn run<H: Harness>(make: &mut impl FnMut() -> H, tally: &mut Tally) -> Checked {
     new_store(Subject::new("a new store is empty", make(), tally))?;
@@ -41,7 +39,7 @@ fn three() -> Vec<Entry> {
 }
 
 fn new_store<H: Harness>(mut it: Subject<'_, H>) -> Checked {
-    compare(&mut it, &Model::default())?;
+    compare(&mut it)?;
     let polled = it.poll(Waker::noop())?;
     it.expect(polled.is_pending(), || format!("a poll returned {polled:?}"))?;
     let room = it.store()?.has_room();
@@ -51,13 +49,12 @@ fn new_store<H: Harness>(mut it: Subject<'_, H>) -> Checked {
 fn read_at_once<H: Harness>(mut it: Subject<'_, H>) -> Checked {
     let plan = Plan { hard_state: hard_state(7), ..append(three()) };
     it.submit(&plan)?;
-    compare(&mut it, &Model::default().after(&plan))?;
+    compare(&mut it)?;
     it.settle()?;
-    compare(&mut it, &Model::default().after(&plan))
+    compare(&mut it)
 }
 
 fn order_within_a_batch<H: Harness>(mut it: Subject<'_, H>) -> Checked {
-    let mut model = Model::default();
     let all_at_once = Plan {
         truncate_from: Some(LogIndex::new(2)),
         append: vec![entry(3, 2, b"new two"), entry(3, 3, b""), entry(4, 4, b"four")],
@@ -72,11 +69,10 @@ fn order_within_a_batch<H: Harness>(mut it: Subject<'_, H>) -> Checked {
     for plan in [append(three()), all_at_once, only_hard_state, nothing, cut_nothing, cut_all, purged_before]
     {
         it.submit(&plan)?;
-        model = model.after(&plan);
-        compare(&mut it, &model)?;
+        compare(&mut it)?;
     }
     it.settle()?;
-    crash(&mut it, &mut vec![model])
+    it.crash(compare).map(drop)
 }
 
 fn misuse<H: Harness>(mut it: Subject<'_, H>) -> Checked {
@@ -95,7 +91,7 @@ fn misuse<H: Harness>(mut it: Subject<'_, H>) -> Checked {
     }
     let good = append([entry(2, 4, b"four")]);
     it.submit(&good)?;
-    compare(&mut it, &Model::default().after(&plan).after(&good))
+    compare(&mut it)
 }
 
 fn read_limits<H: Harness>(mut it: Subject<'_, H>) -> Checked {
@@ -139,18 +135,16 @@ fn missing<H: Harness>(mut it: Subject<'_, H>) -> Checked {
 fn purge_to_the_end<H: Harness>(mut it: Subject<'_, H>) -> Checked {
     let plan = Plan { purge_through: Some(Position::new(2, 3)), ..append(three()) };
     it.submit(&plan)?;
-    let model = Model::default().after(&plan);
-    compare(&mut it, &model)?;
+    compare(&mut it)?;
     let last = it.store()?.summary().last();
     it.expect(last == Position::new(2, 3), || format!("the last position is {last:?}"))?;
     let more = append([entry(2, 4, b"four")]);
     it.submit(&more)?;
-    compare(&mut it, &model.after(&more))
+    compare(&mut it)
 }
 
 /// A node that is far behind installs a snapshot. Its log then continues after an entry that it never had.
 fn purge_elsewhere<H: Harness>(mut it: Subject<'_, H>) -> Checked {
-    let mut states = vec![Model::default()];
     let entries = append(three());
     let other_term = Plan { purge_through: Some(Position::new(5, 2)), ..Plan::default() };
     let beyond = Plan { purge_through: Some(Position::new(6, 900)), ..append([entry(6, 3, b"three")]) };
@@ -158,12 +152,10 @@ fn purge_elsewhere<H: Harness>(mut it: Subject<'_, H>) -> Checked {
     let back = Plan { purge_through: Some(Position::new(6, 10)), ..append([entry(7, 902, b"later still")]) };
     for plan in [entries, other_term, beyond, more, back] {
         it.submit(&plan)?;
-        let next = states.last().cloned().unwrap_or_default().after(&plan);
-        compare(&mut it, &next)?;
-        states.push(next);
+        compare(&mut it)?;
     }
     it.settle()?;
-    crash(&mut it, &mut states)
+    it.crash(compare).map(drop)
 }
 
 fn receipts<H: Harness>(mut it: Subject<'_, H>) -> Checked {
@@ -187,18 +179,14 @@ fn newest_waker<H: Harness>(mut it: Subject<'_, H>) -> Checked {
 }
 
 fn survives<H: Harness>(mut it: Subject<'_, H>) -> Checked {
-    let mut states = vec![Model::default()];
     for round in 0..5u64 {
         for _ in 0..=round {
-            let now = states.last().cloned().unwrap_or_default();
-            let next = now.last().index.get() + 1;
+            let next = it.now.last().index.get() + 1;
             let plan = Plan { hard_state: hard_state(9), ..append([entry(round + 1, next, b"kept")]) };
             it.submit(&plan)?;
-            states.push(now.after(&plan));
         }
         it.settle()?;
-        crash(&mut it, &mut states)?;
-        if it.store.is_none() {
+        if !it.crash(compare)? {
             return Ok(());
         }
     }
@@ -207,7 +195,6 @@ fn survives<H: Harness>(mut it: Subject<'_, H>) -> Checked {
 
 fn prefix<H: Harness>(mut it: Subject<'_, H>) -> Checked {
     for round in 0..12u8 {
-        let mut states = vec![Model::default()];
         if round > 0 {
             it = Subject::new(it.check, it.harness, it.tally);
         }
@@ -221,15 +208,12 @@ fn prefix<H: Harness>(mut it: Subject<'_, H>) -> Checked {
         let third =
             Plan { hard_state: hard_state(3), ..append([entry(3, 4, b"four"), entry(3, 5, b"five")]) };
         for (at, plan) in [first, second, third].iter().enumerate() {
-            let now = states.last().cloned().unwrap_or_default();
             it.submit(plan)?;
-            states.push(now.after(plan));
             if at < usize::from(round % 4) {
                 it.settle()?;
             }
         }
-        crash(&mut it, &mut states)?;
-        if it.store.is_none() {
+        if !it.crash(compare)? {
             return Ok(());
         }
     }
