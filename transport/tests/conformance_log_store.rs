@@ -51,6 +51,15 @@ faults! {
     WakesTheFirstWakerOnly,
     RecoversFromAFailedSync,
     TakesBatchesAfterAFailure,
+    SortsLittleEndianKeys,
+    PurgesByLittleEndianKeys,
+    SortsKeysOfTenDigits,
+    SortsDecimalKeys,
+    Stores32BitIndexes,
+    Stores48BitIndexes,
+    Stores32BitTerms,
+    ForgetsAnEmptyHardState,
+    CutsTheLongestHardState,
 }
 
 #[derive(Clone, Default)]
@@ -73,6 +82,26 @@ impl State {
         self.entries.last().map_or(self.base, |entry| entry.position).index.get()
     }
 
+    /// What a faulty encoding makes of the content when it is loaded.
+    fn load(&mut self, fault: Fault) {
+        let index = |entry: &Entry| entry.position.index.get();
+        let (term, base) = (self.base.term.get(), self.base.index.get());
+        let hard_state_bytes = self.hard_state.map(|it| it.as_bytes().len());
+        match fault {
+            Fault::SortsLittleEndianKeys => self.entries.sort_by_key(|it| index(it).to_le_bytes()),
+            Fault::SortsKeysOfTenDigits => self.entries.sort_by_key(|it| format!("{:010}", index(it))),
+            Fault::SortsDecimalKeys => self.entries.sort_by_key(|it| index(it).to_string()),
+            Fault::Stores32BitIndexes => self.base = Position::new(term, base % (1 << 32)),
+            Fault::Stores48BitIndexes => self.base = Position::new(term, base % (1 << 48)),
+            Fault::Stores32BitTerms => self.base = Position::new(term % (1 << 32), base),
+            Fault::ForgetsAnEmptyHardState if hard_state_bytes == Some(0) => self.hard_state = None,
+            Fault::CutsTheLongestHardState if hard_state_bytes == Some(48) => {
+                self.hard_state = HardState::new(&self.hard_state.unwrap().as_bytes()[..47]);
+            }
+            _ => {}
+        }
+    }
+
     fn apply(&mut self, batch: &Owned, fault: Fault) {
         let cut = |entries: &mut Vec<Entry>| {
             entries.retain(|entry| batch.truncate_from.is_none_or(|from| entry.position.index < from));
@@ -91,7 +120,11 @@ impl State {
         }
         let contained = self.entries.iter().any(|entry| entry.position == through);
         let keeps = contained || fault == Fault::KeepsEntriesOfAnotherLog;
-        self.entries.retain(|entry| keeps && entry.position.index > through.index);
+        let key = |index: LogIndex| match fault {
+            Fault::PurgesByLittleEndianKeys => index.get().to_le_bytes(),
+            _ => index.get().to_be_bytes(),
+        };
+        self.entries.retain(|entry| keeps && key(entry.position.index) > key(through.index));
         self.base = through;
         if fault == Fault::LosesTheTermOfTheBase {
             self.base.term = Position::ZERO.term;
@@ -191,6 +224,7 @@ impl Simulated for Broken {
         if self.fault == Fault::ForgetsTheHardState {
             self.durable.hard_state = None;
         }
+        self.durable.load(self.fault);
         Self::new(self.fault, self.durable)
     }
 }
@@ -308,10 +342,8 @@ fn a_correct_simulated_disk_passes() {
 
 #[test]
 fn every_broken_store_fails() {
-    for &fault in FAULTS {
-        match check(disks(fault), 100) {
-            Err(violation) => println!("{fault:?}: {violation}"),
-            Ok(tally) => panic!("{fault:?} was not found: {tally:?}"),
-        }
-    }
+    let passes =
+        |fault: &&Fault| check(disks(**fault), 100).inspect_err(|it| println!("{fault:?}: {it}")).is_ok();
+    let missed: Vec<_> = FAULTS.iter().filter(passes).collect();
+    assert!(missed.is_empty(), "not found: {missed:?}");
 }

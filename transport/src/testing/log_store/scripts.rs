@@ -10,7 +10,7 @@ use super::history::{compare, within_limit};
 use super::model::Plan;
 use crate::ids::{LogIndex, Position, WriteId};
 use crate::log::Entry;
-use crate::store::{LogStore, StoreError};
+use crate::store::{HardState, LogStore, StoreError};
 
 pub(super) fn run<H: Harness>(make: &mut impl FnMut() -> H, tally: &mut Tally) -> Checked {
     new_store(Subject::new("a new store is empty", make(), tally))?;
@@ -25,6 +25,13 @@ pub(super) fn run<H: Harness>(make: &mut impl FnMut() -> H, tally: &mut Tally) -
     newest_waker(Subject::new("the latest waker is woken", make(), tally))?;
     survives(Subject::new("writes with a receipt survive a crash", make(), tally))?;
     prefix(Subject::new("a crash leaves a prefix of complete batches", make(), tally))?;
+    for crashes in [false, true] {
+        large_indexes(
+            Subject::new("indexes and terms keep their order and all their bits", make(), tally),
+            crashes,
+        )?;
+        hard_states(Subject::new("a hard state has 0 to 48 bytes", make(), tally), crashes)?;
+    }
     for lag in 0..3 {
         sticky_failure(
             Subject::new("a failed store accepts no writes and issues no receipts", make(), tally),
@@ -215,6 +222,49 @@ fn prefix<H: Harness>(mut it: Subject<'_, H>) -> Checked {
         }
         if !it.crash(compare)? {
             return Ok(());
+        }
+    }
+    Ok(())
+}
+
+/// Appends, truncates and purges across the indexes at which an encoding gains a byte or a digit, or
+/// overflows. A recovered cluster continues near the last of them.
+fn large_indexes<H: Harness>(it: Subject<'_, H>, crashes: bool) -> Checked {
+    let powers_of_two = [7, 8, 16, 31, 32, 48].map(|exponent| 1 << exponent);
+    let powers_of_ten = [1, 3, 10, 15].map(|exponent| 10u64.pow(exponent));
+    let mut edges = [&powers_of_two[..], &powers_of_ten, &[1_800_000_000_000_000]].concat();
+    edges.sort_unstable();
+    let plans = edges.into_iter().flat_map(|edge| {
+        let entries = |term, from, to| append(Vec::from_iter((from..=to).map(|at| entry(term, at, b"far"))));
+        let purge = |term, index| Plan { purge_through: Some(Position::new(term, index)), ..Plan::default() };
+        [
+            purge(edge - 1, edge - 4),
+            entries(edge - 1, edge - 3, edge + 2),
+            Plan { truncate_from: Some(LogIndex::new(edge - 1)), ..entries(edge, edge - 1, edge + 1) },
+            purge(edge - 1, edge - 2),
+            purge(edge, edge),
+        ]
+    });
+    store_each(it, plans, crashes)
+}
+
+fn hard_states<H: Harness>(it: Subject<'_, H>, crashes: bool) -> Checked {
+    let states: [&[u8]; 5] = [&[], &[0xff; HardState::MAX], &[0], &[0; HardState::MAX], &[]];
+    store_each(it, states.map(|bytes| Plan { hard_state: HardState::new(bytes), ..Plan::default() }), crashes)
+}
+
+/// Compares the content after each batch is durable. With `crashes`, no cache can hide what is on the disk.
+fn store_each<H: Harness>(
+    mut it: Subject<'_, H>,
+    plans: impl IntoIterator<Item = Plan>,
+    crashes: bool,
+) -> Checked {
+    for plan in plans {
+        it.submit(&plan)?;
+        it.settle()?;
+        compare(&mut it)?;
+        if crashes && !it.crash(compare)? {
+            break;
         }
     }
     Ok(())
