@@ -194,6 +194,13 @@ fn a_store_without_a_sync_thread_fails() {
     assert!(matches!(polled, std::task::Poll::Ready(Err(StoreError::Fatal(_)))), "{polled:?}");
 }
 
+#[synod_slow::slow]
+#[test]
+fn the_store_passes_check_kills() {
+    let kills = log_store::check_kills(|dir| RedbStore::open(dir.join("store"), &Options::default(), spawn));
+    println!("{:?}", kills.unwrap());
+}
+
 struct OnDisk(tempfile::TempDir, u32);
 
 impl log_store::Harness for OnDisk {

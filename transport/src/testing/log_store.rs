@@ -1,6 +1,18 @@
 //! The conformance suite for every [`LogStore`](crate::store::LogStore).
 //!
-//! Write a [`Harness`] that creates, syncs and crashes your store. The test is then one line:
+//! A store on disk needs only a function that opens it in a directory, and two tests:
+//!
+//! ```no_run
+//! # use synod_transport::store::MemLogStore;
+//! # fn open(_: &std::path::Path) -> std::io::Result<MemLogStore> { Ok(MemLogStore::new()) }
+//! use synod_transport::testing::log_store;
+//!
+//! log_store::conformance(log_store::on_disk(open));
+//! println!("{:?}", log_store::check_kills(open).unwrap()); // in a test of its own
+//! ```
+//!
+//! Neither finds a missing sync. For that, write a [`Harness`] that simulates power failures. A store in
+//! memory also needs a harness:
 //!
 //! ```
 //! use synod_transport::store::MemLogStore;
@@ -31,10 +43,15 @@
 
 pub(crate) mod harness;
 pub(crate) mod history;
+mod kills;
 pub(crate) mod model;
+mod on_disk;
 mod scripts;
 
-pub use harness::{Harness, Tally, Violation};
+pub use super::support::Violation;
+pub use harness::{Harness, Tally};
+pub use kills::{Kills, check_kills};
+pub use on_disk::on_disk;
 
 /// The number of random histories in a run of the suite.
 pub const HISTORIES: u64 = 60;

@@ -1,7 +1,8 @@
-//! Runs the conformance suite for log stores on real files.
+//! Runs the conformance suites for log stores and snapshot stores on real files.
 
-use synod_transport::testing::log_store::{Harness, conformance};
-use synod_wal::{Options, SyncWork, WalStore};
+use synod_transport::testing::log_store::{Harness, check, check_kills, conformance, on_disk};
+use synod_transport::testing::snapshot_store;
+use synod_wal::{FileSnapshotStore, Options, SharedSnapshots, SyncWork, WalError, WalStore};
 
 /// Small, so that there are many segments and the cache doesn't hold everything.
 fn options() -> Options {
@@ -10,6 +11,10 @@ fn options() -> Options {
 
 fn spawn(work: SyncWork) {
     std::thread::spawn(work);
+}
+
+fn open(dir: &std::path::Path) -> Result<WalStore, WalError> {
+    WalStore::open(dir, &options(), spawn).map(|(store, _)| store)
 }
 
 struct OnDisk {
@@ -49,4 +54,22 @@ fn the_store_passes_its_conformance_suite() {
     let tally = conformance(OnDisk::new);
     println!("{tally:?}");
     assert!(tally.crashes > 100 && tally.batches > 2000, "{tally:?}");
+}
+
+#[synod_slow::slow]
+#[test]
+fn the_store_passes_when_it_is_dropped_instead_of_closed() {
+    check(on_disk(open), 5).unwrap();
+}
+
+#[synod_slow::slow]
+#[test]
+fn the_store_passes_check_kills() {
+    println!("{:?}", check_kills(open).unwrap());
+}
+
+#[test]
+fn both_snapshot_stores_pass_their_conformance_suite() {
+    snapshot_store::check(|dir| FileSnapshotStore::open(dir, 1 << 20)).unwrap();
+    snapshot_store::check(|dir| SharedSnapshots::open(dir, 1 << 20)?.store(7)).unwrap();
 }

@@ -11,6 +11,8 @@ use super::model::{Model, Plan};
 use crate::ids::{LogIndex, Position, WriteId};
 use crate::log::{Entry, EntryKind};
 use crate::store::{Batch, HardState, LogStore, Receipt, StoreError};
+use crate::testing::support::TIMEOUT;
+pub(crate) use crate::testing::support::{Checked, Violation};
 
 /// Tells the suite how to create, sync and crash a store.
 pub trait Harness {
@@ -30,6 +32,12 @@ pub trait Harness {
     /// Returns `None` if this kind of store loses everything.
     fn crash(&mut self, store: Self::Store) -> Option<Self::Store>;
 
+    /// Whether the suite may call [`crash`](Self::crash) while writes are in flight. Return false if the old
+    /// store would go on writing them. The suite then waits for their receipts first.
+    fn can_interrupt_writes(&self) -> bool {
+        true
+    }
+
     /// Makes the device fail from now on. Returns false if that is not possible.
     fn fail(&mut self, store: &mut Self::Store) -> bool {
         let _ = store;
@@ -38,21 +46,9 @@ pub trait Harness {
 
     /// The time limit for a wake-up. Only a broken store reaches it.
     fn patience(&self) -> Duration {
-        Duration::from_secs(60)
+        TIMEOUT
     }
 }
-
-/// A rule of the contract that a store violates.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{check}: {found}")]
-pub struct Violation {
-    /// The check that found it.
-    pub check: &'static str,
-    /// What the store did and what it should have done.
-    pub found: String,
-}
-
-pub(crate) type Checked = Result<(), Violation>;
 
 /// What a run covered. Zeros show what the harness does not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -100,8 +96,9 @@ impl Wake for Signal {
 /// The store under test, and what the suite knows about it.
 pub(crate) struct Subject<'a, H: Harness> {
     pub(crate) check: &'static str,
-    pub(crate) harness: H,
     pub(crate) store: Option<H::Store>,
+    /// Dropped after the store, because it may own the store's directory.
+    pub(crate) harness: H,
     pub(crate) submitted: WriteId,
     pub(crate) attested: WriteId,
     /// The content after all submitted batches.
@@ -254,6 +251,9 @@ impl<'a, H: Harness> Subject<'a, H> {
     /// Crashes the store, and checks that `compare` accepts one of the possible contents. Returns false if
     /// this kind of store loses everything.
     pub(crate) fn crash(&mut self, compare: fn(&mut Self) -> Checked) -> Result<bool, Violation> {
+        if !self.harness.can_interrupt_writes() {
+            self.settle()?;
+        }
         self.store = self.store.take().and_then(|store| self.harness.crash(store));
         if self.store.is_none() {
             return Ok(false);
