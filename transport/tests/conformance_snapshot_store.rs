@@ -107,7 +107,7 @@ impl Drop for Broken<'_> {
             Fault::ForgetsTheConfiguration => meta.configuration = None,
             Fault::ForgetsThePositionOfTheConfiguration => meta.configuration.as_mut().unwrap().0 = meta.at,
             Fault::Stores32BitIndexes => {
-                meta.at = Position::new(meta.at.term.get(), meta.at.index.get() % (1 << 32))
+                meta.at = Position::new(meta.at.term.get(), meta.at.index.get() % (1 << 32));
             }
             _ => {}
         }
