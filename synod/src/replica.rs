@@ -30,7 +30,6 @@ pub(crate) mod rivalry;
 pub(crate) mod settings;
 pub(crate) mod space;
 pub(crate) mod steering;
-pub(crate) mod steps;
 pub(crate) mod stored;
 pub(crate) mod time_reset;
 pub(crate) mod trace_file;

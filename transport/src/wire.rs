@@ -43,7 +43,7 @@ pub enum WireError {
 }
 
 /// Reads fields from the start of a frame.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Reader {
     bytes: Bytes,
 }

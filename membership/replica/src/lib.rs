@@ -1,3 +1,22 @@
 #![doc = include_str!("../README.md")]
 
+#[cfg(feature = "blocking")]
+pub mod blocking;
+mod error;
+#[doc(hidden)]
+pub mod internal;
 pub mod log;
+#[cfg(any(feature = "tokio", feature = "blocking"))]
+mod node;
+#[cfg(feature = "tokio")]
+mod on_tokio;
+mod options;
+mod status;
+
+pub use error::{CallError, OpenError};
+#[cfg(any(feature = "tokio", feature = "blocking"))]
+pub use node::roster::RosterHistory;
+#[cfg(feature = "tokio")]
+pub use on_tokio::Replica;
+pub use options::{Options, Start};
+pub use status::{Member, Status};

@@ -1,4 +1,9 @@
 //! All tests of the crate, in one program.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
+mod adoption;
+mod common;
 mod log;
+mod opening;
+mod operating;
+mod simulation;

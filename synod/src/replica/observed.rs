@@ -1,6 +1,5 @@
 //! Wraps the protocol of any replica, and shows its members, its leader and its progress to the node.
 
-use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
@@ -9,9 +8,10 @@ use bytes::Bytes;
 use synod_membership::configuration::{ChangeError, Configuration, History, Request};
 use synod_mux::Quiescent;
 use synod_node::{CommandError, Control};
+use synod_replica::internal::view::{Occasion, Standing, Tracker, View};
 use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Message as _};
-use synod_transport::quorum::{NodeSet, Situation};
+use synod_transport::replication::replica::next_leader;
 use synod_transport::replication::{Command, News, ReplicatedLog};
 use synod_transport::store::HardState;
 use synod_transport::time::Instant;
@@ -23,48 +23,6 @@ use super::stored::Stored;
 use crate::storage::sources::{Source, Sources};
 
 type Told = News<Configuration, ChangeError>;
-
-/// What a replica knows about its group.
-#[derive(Clone, Debug)]
-pub(crate) struct View {
-    /// The latest configuration, and the entry that contains it.
-    pub(crate) members: (Position, Configuration),
-    /// On a leader: up to which index the log of each member matched at the last heartbeat.
-    pub(crate) matched: BTreeMap<NodeId, LogIndex>,
-    /// A change of this field alone doesn't notify watchers.
-    pub(crate) standing: Standing,
-}
-
-/// The part of a [`View`] that is current after every step.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Standing {
-    pub(crate) leader: Option<NodeId>,
-    /// `None` unless this replica leads.
-    pub(super) situation: Option<Situation>,
-    /// Whether the latest configuration is committed.
-    pub(crate) is_committed: bool,
-    pub(crate) is_asleep: bool,
-}
-
-impl View {
-    /// On a leader: the other voters that answer and have caught up.
-    pub(crate) fn caught_up(&self) -> Vec<NodeId> {
-        self.other_voters(|now| now.live.and(now.caught_up))
-    }
-
-    pub(super) fn has_caught_up(&self, member: NodeId) -> bool {
-        self.standing
-            .situation
-            .zip(self.members.1.ids().slot(member))
-            .is_some_and(|(now, slot)| now.caught_up.contains(slot))
-    }
-
-    fn other_voters(&self, choose: fn(&Situation) -> NodeSet) -> Vec<NodeId> {
-        let (Some(now), (_, members)) = (self.standing.situation, &self.members) else { return Vec::new() };
-        let ids = choose(&now).slots().filter_map(|slot| members.ids().id(slot));
-        ids.filter(|id| *id != now.leader && members.votes(*id)).collect()
-    }
-}
 
 /// Does what differs between the default group and the others, at the start and after each step.
 pub(crate) trait Observer: Send {
@@ -125,8 +83,7 @@ impl<L: ReplicatedLog<History>> Runs<L> for Quiescent<L, History> {
 pub(super) struct Observed<L, M> {
     machine: M,
     pub(super) view: watch::Sender<View>,
-    /// What the view has, so that most steps needn't lock it.
-    shown: (Position, Standing),
+    tracker: Tracker,
     observer: Box<dyn Observer>,
     meter: ProtocolMeter,
     stored: Arc<Stored>,
@@ -142,13 +99,11 @@ impl<L: ReplicatedLog<History>, M: Runs<L>> Observed<L, M> {
         stored: Arc<Stored>,
         sources: Arc<Sources>,
     ) -> Self {
-        let ((at, members), standing) = (machine.protocol().0.history().latest(), Standing::default());
-        let view =
-            watch::Sender::new(View { members: (at, members.clone()), matched: BTreeMap::new(), standing });
+        let view = watch::Sender::new(View::new(machine.protocol().0.history().latest()));
         let mut this = Self {
             machine,
             view,
-            shown: (at, standing),
+            tracker: Tracker::default(),
             observer,
             meter,
             stored,
@@ -170,31 +125,12 @@ impl<L: ReplicatedLog<History>, M: Runs<L>> Observed<L, M> {
 
     fn show(&mut self, trigger: Trigger, has_news: bool) {
         let (protocol, is_asleep) = self.machine.protocol();
-        let (history, commit, mut situation) = (protocol.history(), protocol.commit(), protocol.situation());
-        let (at, members) = history.latest();
-        if let Some(now) = situation.as_mut().filter(|_| is_asleep) {
-            // A sleeping leader has contacted no member lately, so count all as live. Whoever acts on that asks their nodes first.
-            now.live = NodeSet::first(members.ids().len());
-        }
-        let standing =
-            Standing { leader: protocol.leader(), situation, is_committed: at.index <= commit, is_asleep };
-        let before = std::mem::replace(&mut self.shown, (at, standing));
-        let has_new_members = has_news || at != before.0;
-        let shows_progress = matches!(trigger, Trigger::Timer(_)) || is_asleep != before.1.is_asleep;
-        if has_new_members || shows_progress || standing != before.1 {
-            let matched = || members.ids().ids().iter().zip(protocol.matched().unwrap_or_default());
-            self.view.send_if_modified(|view| {
-                let has_progress = shows_progress && !matched().eq(&view.matched);
-                if has_progress {
-                    view.matched = matched().map(|(id, index)| (*id, *index)).collect();
-                }
-                if has_new_members {
-                    view.members = (at, members.clone());
-                }
-                view.standing = standing;
-                has_new_members || has_progress
-            });
-        }
+        let (history, commit) = (protocol.history(), protocol.commit());
+        let occasion = Occasion { is_timer: matches!(trigger, Trigger::Timer(_)), is_asleep, has_news };
+        let has_new_members = self.tracker.observe(protocol, history.latest(), occasion, |update| {
+            self.view.send_if_modified(update);
+        });
+        let standing = self.tracker.standing;
         self.observer.observe(&Observation { trigger, history, has_new_members, commit, standing });
     }
 }
@@ -242,7 +178,12 @@ impl<L: ReplicatedLog<History>, M: Runs<L>> Machine for Observed<L, M> {
             }
             None => view.caught_up(),
         };
-        candidates.into_iter().min_by_key(|id| (*id < self.id(), *id)).map(|id| Command::Transfer(Some(id)))
+        next_leader(self.id(), candidates).map(|id| Command::Transfer(Some(id)))
+    }
+
+    /// A custom protocol may not implement this.
+    fn is_learner(&self) -> bool {
+        !self.view.borrow().members.1.votes(self.id())
     }
 
     fn step(

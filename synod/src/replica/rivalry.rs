@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use synod_replica::internal::steps::voters;
 use synod_tcp::Network;
 use tokio::time::{sleep, timeout};
 
 use super::group::DefaultReplica;
 use super::reports::Depth;
-use super::steps::voters;
 use crate::base::error::StartError;
 use crate::net::rpc::{Probe, Request, Router, Target};
 use crate::storage::record::SharedRecord;

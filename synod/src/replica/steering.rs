@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::BoxFuture;
 use synod_membership::configuration::{Change, ChangeError, Configuration, Request};
 use synod_node::CommandError;
+use synod_replica::internal::steps::{Goal, Step, voters, voters_after};
+use synod_replica::internal::view::Plan;
 use synod_transport::ids::{NodeId, Position};
 use synod_transport::machine::Refusal;
 use synod_transport::replication::{Command, News};
 
 use super::reports::{Depth, Reports, Shortfall};
-use super::steps::{Goal, Step, voters, voters_after};
 use super::upkeep::compaction::LocalReplica;
 use crate::base::error::OperationError;
 use crate::base::message::health::{Cause, DEFAULT_GROUP};
@@ -33,13 +34,6 @@ pub(crate) struct Steering<'a> {
     pub(super) ask: Ask<'a>,
 }
 
-/// A leader's committed configuration, and its next step towards a goal.
-pub(crate) struct Plan {
-    pub(crate) based_on: Position,
-    pub(crate) members: Configuration,
-    pub(crate) step: Option<Step>,
-}
-
 impl Seats {
     pub(crate) fn nodes_of<T: FromIterator<NodeId>>(&self, members: &[NodeId]) -> T {
         members.iter().filter_map(|id| self.nodes.get(id).copied()).collect()
@@ -53,16 +47,8 @@ impl Steering<'_> {
         goal: impl FnOnce(&Configuration) -> Result<Goal, OperationError>,
     ) -> Result<Plan, OperationError> {
         let view = self.replica.view.borrow().clone();
-        let ((based_on, members), leader) = (view.members, view.standing.leader);
-        let now = view.standing.situation.ok_or(OperationError::NotLeader { leader })?;
-        if members.is_joint() {
-            return Err(ChangeError::StillJoint.into());
-        }
-        let step = goal(&members)?.next(&members, &now);
-        match view.standing.is_committed {
-            true => Ok(Plan { based_on, members, step }),
-            false => Err(ChangeError::InProgress { latest: based_on }.into()),
-        }
+        let leader = view.standing.leader;
+        view.plan(goal)?.ok_or(OperationError::NotLeader { leader })
     }
 
     /// Takes a step, and waits until it is committed. If that needs another leader, this hands over and names it.
@@ -75,8 +61,12 @@ impl Steering<'_> {
             }
         }
         self.resign().await?;
+        Err(OperationError::NotLeader { leader: self.other_leader() })
+    }
+
+    fn other_leader(&self) -> Option<NodeId> {
         let standing = self.replica.view.borrow().standing;
-        Err(OperationError::NotLeader { leader: standing.leader.filter(|_| standing.situation.is_none()) })
+        standing.leader.filter(|_| standing.situation.is_none())
     }
 
     /// Confirms that nothing is left to do, by submitting a change that a leader refuses as a no-op. This replica's own view may be outdated.
@@ -169,6 +159,10 @@ impl Steering<'_> {
             Ok(_) => Ok(()),
             Err(CommandError::Refused(Refusal::NotLeader { leader })) => {
                 Err(OperationError::NotLeader { leader })
+            }
+            // Every operation can be repeated, so the caller asks the next leader.
+            Err(CommandError::Refused(Refusal::Unknown)) => {
+                Err(OperationError::NotLeader { leader: self.other_leader() })
             }
             Err(CommandError::Refused(_)) => Err(OperationError::Busy),
             Err(_) => Err(OperationError::Stopped),

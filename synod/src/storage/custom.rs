@@ -9,6 +9,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 
+use synod_replica::internal::stores::IdleLog as _;
 use synod_transport::ids::Position;
 use synod_transport::store::{HardState, LogStore, SnapshotStore, StoreError};
 use synod_wal::private;

@@ -17,6 +17,8 @@ use std::net::SocketAddr;
 use synod_membership::configuration::{Configuration, ConfigurationError, Member, StoreId};
 use synod_node::Service;
 use synod_node::saving::save;
+use synod_replica::internal::recovery::first_snapshot;
+use synod_replica::internal::stores::IdleLog as _;
 use synod_service::internal::Legacy;
 use synod_transport::ids::{ClusterId, LogIndex, NodeId, Position};
 use synod_transport::log::EntryKind;
@@ -31,7 +33,7 @@ use super::copies::Lineage;
 use super::outvoted::Outvoted;
 use super::owner::{Expected, Owner};
 use super::record::{NodeIdentity, NodeRecord};
-use super::recovery::{RecoveryOptions, Replay, first_snapshot, successor};
+use super::recovery::{RecoveryOptions, replay, successor};
 use super::sources::Sources;
 use super::{Location, Log, Monitor, Snapshots, Storage, Stores};
 use crate::base::environment::Environment;
@@ -195,7 +197,7 @@ impl Directory {
         let old = self.record.node_identity.ok_or(StartError::New)?;
         let identity = NodeIdentity { cluster: successor(old.cluster, &self.environment)?, ..old };
         let (log, snapshots) = self.stores.both()?;
-        let replay = Replay::of(log, snapshots, &mut service, || options.first_index())?;
+        let replay = replay(log, snapshots, &mut service, || options.first_index())?;
         // The record outlives a log that was deleted or replaced by an older copy.
         let certain = self.record.committed.max(snapshots.end()?.index).min(replay.last.index);
         let next_id =

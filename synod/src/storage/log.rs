@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::task::{Context, Poll, Wake, Waker, ready};
-use std::thread::{self, Thread};
+use std::task::{Context, Poll, ready};
+use std::thread;
 use std::time::{Duration, Instant};
 
+use synod_replica::internal::stores::{IdleLog, unparker, write_first};
 use synod_transport::ids::{LogIndex, Position, WriteId};
 use synod_transport::log::{Entry, EntryRef};
-use synod_transport::store::{Batch, HardState, LogStore, LogSummary, Receipt, SnapshotMeta, StoreError};
+use synod_transport::store::{Batch, HardState, LogStore, LogSummary, Receipt, StoreError};
 use synod_wal::{Segments, SpaceWait};
 use tokio::sync::Notify;
 
@@ -74,47 +75,9 @@ impl Log {
         Self { slow: Some(SlowSyncs::new(time)), ..self }
     }
 
-    /// The last entry in this log or in the snapshot that ends at `snapshot`. `None` if entries between the two are lost.
-    pub(crate) fn last_after(&self, snapshot: Position) -> Option<Position> {
-        let summary = self.summary();
-        (summary.base.index <= snapshot.index).then(|| summary.last().max(snapshot))
-    }
-
-    /// Returns what a protocol restarts from, together with the replica's latest snapshot. This blocks.
-    pub(crate) fn resume(&mut self, snapshot: Option<&SnapshotMeta>) -> Result<LogSummary, StoreError> {
-        if let Some(ahead) = snapshot.filter(|it| self.summary().last().index < it.at.index) {
-            // The replica stopped after it had received a snapshot, and before its log continued there.
-            self.write(None, Some(ahead.at))?;
-        }
-        Ok(self.summary().with_snapshot(snapshot))
-    }
-
-    /// Blocks until the change is durable.
-    pub(crate) fn write(
-        &mut self,
-        hard_state: Option<HardState>,
-        purge_through: Option<Position>,
-    ) -> Result<(), StoreError> {
-        self.submit(Batch {
-            id: WriteId::new(1),
-            truncate_from: None,
-            append: &mut Vec::new(),
-            hard_state,
-            purge_through,
-        })?;
-        let waker = Waker::from(Arc::new(Unpark(thread::current())));
-        // Bypass the simulated sync time, whose timer could never fire while this blocks the runtime.
-        let slow = self.slow.take();
-        while self.poll_durable(&mut Context::from_waker(&waker))?.is_pending() {
-            thread::park();
-        }
-        (self.earlier, self.slow) = (self.earlier + 1, slow);
-        Ok(())
-    }
-
     /// Blocks until there is a receipt, for at most `LONGEST_HOLD`.
     fn hold_time(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
-        let (waker, begun) = (Waker::from(Arc::new(Unpark(thread::current()))), Instant::now());
+        let (waker, begun) = (unparker(), Instant::now());
         while let Some(left) = LONGEST_HOLD.checked_sub(begun.elapsed()) {
             match self.store.poll_durable(&mut Context::from_waker(&waker)) {
                 Poll::Pending => thread::park_timeout(left),
@@ -123,6 +86,20 @@ impl Log {
         }
         self.unsynced = None;
         self.store.poll_durable(cx)
+    }
+}
+
+impl IdleLog for Log {
+    fn write(
+        &mut self,
+        hard_state: Option<HardState>,
+        purge_through: Option<Position>,
+    ) -> Result<(), StoreError> {
+        // Bypass the simulated sync time, whose timer could never fire while this blocks the runtime.
+        let slow = self.slow.take();
+        let written = write_first(self, Vec::new(), hard_state, purge_through);
+        self.slow = slow;
+        written.map(|()| self.earlier += 1)
     }
 }
 
@@ -219,13 +196,5 @@ impl Growth {
         if self.bytes.fetch_add(bytes, Relaxed) % self.step + bytes >= self.step {
             self.grown.notify_one();
         }
-    }
-}
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
     }
 }

@@ -5,16 +5,9 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use synod_membership::configuration::Configuration;
 use synod_node::Service;
-use synod_node::saving::{restore, save};
-use synod_transport::ids::{ClusterId, LogIndex, Position};
-use synod_transport::log::EntryKind;
-use synod_transport::machine::Message as _;
-use synod_transport::service::{AwaitedVerdict, Frozen};
-use synod_transport::store::{HardState, LogStore as _, SnapshotMeta, StoreError};
-use synod_transport::wire::Writer;
+use synod_replica::internal::recovery::Replay;
+use synod_transport::ids::{ClusterId, LogIndex};
 
 use super::log::Log;
 use super::snapshots::Snapshots;
@@ -29,8 +22,6 @@ const RECOVERED_MASK: u128 = 0x00ff_ffff;
 const ORIGIN_MASK: u128 = 0xffff_ffff << 64;
 /// The largest clock offset: a thousand years. Backups of indexes much further ahead count as damaged.
 const MAX_OFFSET: Duration = Duration::from_secs(1000 * 365 * 24 * 3600);
-/// How many bytes of entries are applied at a time.
-const BATCH_BYTES: usize = 1 << 20;
 
 /// What only an operator can know when a cluster is restored or recovered. Start with the default, and change fields.
 ///
@@ -58,89 +49,17 @@ impl RecoveryOptions {
     }
 }
 
-/// The state of a replica after everything in its stores. Its methods block.
-pub(crate) struct Replay {
-    /// The last entry that was applied.
-    pub(crate) last: Position,
-    /// Where the snapshot of this state will end.
-    pub(crate) at: Position,
-    frozen: Frozen,
-}
-
-impl Replay {
-    /// Applies all stored entries to `service`, and changes neither store. Fails unless `first_index` is above all stored entries.
-    pub(crate) fn of(
-        log: &Log,
-        snapshots: &Snapshots,
-        service: &mut impl Service,
-        first_index: impl FnOnce() -> Result<LogIndex, StartError>,
-    ) -> Result<Self, StartError> {
-        let (last, next) = (apply_all(log, snapshots, service)?, first_index()?);
-        if next <= last.index {
-            return Err(StartError::Clock { next, last: last.index });
-        }
-        Ok(Self { last, at: Position { term: last.term, index: next }, frozen: service.snapshot()? })
-    }
-
-    /// Replaces the replica's history by this state and these members.
-    pub(crate) fn install(
-        self,
-        log: &mut Log,
-        snapshots: &mut Snapshots,
-        members: &Configuration,
-    ) -> Result<(), StoreError> {
-        save(snapshots, first_snapshot(self.at, members), self.frozen)?;
-        // Fall back to an empty hard state, which fits any protocol.
-        let hard_state =
-            log.summary().hard_state.filter(|it| *it != HardState::LOST_ENTRIES).unwrap_or_default();
-        log.write(Some(hard_state), Some(self.at))
-    }
-}
-
-/// Brings a service up to date with everything that is stored, committed or not. Returns the last entry.
-pub(crate) fn apply_all(
+/// Applies all stored entries to `service`, and changes neither store. Fails unless `first_index` is above all of them.
+pub(crate) fn replay(
     log: &Log,
     snapshots: &Snapshots,
     service: &mut impl Service,
-) -> Result<Position, StartError> {
-    let applied = service.applied();
-    let newest = restore(service, applied, snapshots)?.map_or(Position::ZERO, |it| it.at);
-    let (last, mut next) = (log.summary().last(), applied.max(newest.index).next());
-    while next <= last.index {
-        let (mut entries, mut replies) = (Vec::new(), Vec::new());
-        log.read(next, last.index, BATCH_BYTES, &mut entries)?;
-        next = next.plus(entries.len() as u64);
-        entries.retain(|entry| entry.kind == EntryKind::Command);
-        while let Err(error) = service.apply(&entries, &mut replies) {
-            let awaited = service.awaited_verdict().ok_or(error)?;
-            entries.drain(..core::mem::take(&mut replies).len().min(entries.len()));
-            service.take_verdict(
-                awaited.find_in(&entries).map_or_else(|| verdict_from(log, next, awaited), Ok)?,
-            );
-        }
-    }
-    Ok(last.max(newest))
-}
-
-/// The first verdict from the entry `next` on. If the log has none, this replica decides.
-fn verdict_from(log: &Log, mut next: LogIndex, awaited: AwaitedVerdict) -> Result<Bytes, StoreError> {
-    let last = log.summary().last().index;
-    while next <= last {
-        let mut entries = Vec::new();
-        log.read(next, last, BATCH_BYTES, &mut entries)?;
-        if let Some(verdict) = awaited.find_in(&entries) {
-            return Ok(verdict);
-        }
-        next = next.plus(entries.len() as u64);
-    }
-    Ok(awaited.own)
-}
-
-/// Describes the snapshot with which these members begin a history.
-pub(crate) fn first_snapshot(at: Position, members: &Configuration) -> SnapshotMeta {
-    let mut encoded = Writer::default();
-    members.encode(&mut encoded);
-    SnapshotMeta { at, configuration: Some((at, encoded.take())), ..SnapshotMeta::default() }
+    first_index: impl FnOnce() -> Result<LogIndex, StartError>,
+) -> Result<Replay, StartError> {
+    Replay::of(log, snapshots, service, |last| match first_index()? {
+        next if next <= last => Err(StartError::Clock { next, last }),
+        next => Ok(next),
+    })
 }
 
 /// A random id for the cluster that continues this one, with the same protocol.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryFutureExt as _};
 use synod_node::{Handle, SnapshotError};
+use synod_replica::internal::view::View;
 use synod_service::internal::Feed;
 use synod_transport::store::SnapshotMeta;
 use tokio::sync::watch;
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 use super::garbage::{self, Due, Policy, Schedule, Usage};
 use crate::base::environment::Environment;
 use crate::replica::erased::AnyService;
-use crate::replica::observed::{Operate, View};
+use crate::replica::observed::Operate;
 use crate::replica::stored::Stored;
 
 /// How many forced snapshots may be in progress. Each can hold a copy of a state.

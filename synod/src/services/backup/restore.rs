@@ -17,6 +17,8 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use synod_membership::configuration::{Configuration, Member};
+use synod_replica::internal::recovery::first_snapshot;
+use synod_replica::internal::stores::IdleLog as _;
 use synod_transport::ids::{LogIndex, Position};
 use synod_transport::store::{HardState, SnapshotMeta, SnapshotStore, StoreError};
 use synod_wal::{FileStateStore, WalError};
@@ -33,7 +35,7 @@ use crate::services::groups::catalog::{Key, MemberId};
 use crate::storage::custom::{self, CustomStores};
 use crate::storage::directory::{Directory, FIRST, RESTORING, Recovered, is_restoring};
 use crate::storage::record::{NodeIdentity, NodeRecord};
-use crate::storage::recovery::{RecoveryOptions, first_snapshot, successor};
+use crate::storage::recovery::{RecoveryOptions, successor};
 use crate::storage::{GroupStores, Location, Storage, Threads, failed_restore, groups};
 
 /// The address of a restored node until it starts. Nobody can listen on port 0.

@@ -3,10 +3,10 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use synod_membership::configuration::{Configuration, ConfigurationError, Member, StoreId};
+use synod_replica::internal::steps::Goal;
 use synod_transport::ids::NodeId;
 
 use super::catalog::{Assignment, MemberId};
-use crate::replica::steps::Goal;
 
 /// The catalog says where members are, so a group's configuration has no addresses.
 const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use synod_replica::internal::stores::IdleLog as _;
 use synod_transport::ids::NodeId;
 use synod_transport::store::{LogStore as _, SnapshotStore as _, StoreError};
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use synod_membership::configuration::Configuration;
+use synod_replica::internal::view::Plan;
 use synod_transport::ids::NodeId;
 use tokio::time::{Instant, timeout};
 
@@ -14,7 +15,6 @@ use super::seats::seats;
 use crate::base::error::OperationError;
 use crate::base::message::health::Health;
 use crate::replica::reports::Depth;
-use crate::replica::steering::Plan;
 use crate::services::groups::catalog::{Assignment, CatalogEntry, Change, Key};
 use crate::services::groups::info::ReplicaState;
 use crate::services::groups::members::{goal, id};

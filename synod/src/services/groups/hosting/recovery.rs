@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use synod_replica::internal::recovery::apply_all;
 use synod_transport::ids::{LogIndex, Position};
 
 use super::kind::Kinds;
@@ -14,7 +15,7 @@ use crate::replica::repair::is_damage;
 use crate::services::backup::parallel;
 use crate::services::groups::catalog::{Catalog, CatalogEntry, Key};
 use crate::services::groups::members;
-use crate::storage::recovery::{Replay, apply_all};
+use crate::storage::recovery::replay;
 use crate::storage::{GroupStores, Monitor};
 
 /// A recovered group continues at an index derived from the wall clock, so that it reuses no index that only its lost replicas had.
@@ -84,7 +85,8 @@ pub(super) fn examine(
         // Recovery may discard the other survivors in favor of this replica, so check that all of its data is readable.
         let (log, snapshots) = stores.open(key.0)?;
         let mut application = find(kinds, &record.definition.kind)?.scratch(&stores.databases, key)?;
-        apply_all(&log, &snapshots, &mut application).map(|_| last)
+        apply_all(&log, &snapshots, &mut application)?;
+        Ok(last)
     };
     // Catch a panic of the application, because this node also serves other groups.
     let examined = catch_unwind(AssertUnwindSafe(|| last(stores, key).and_then(read))).unwrap_or_else(|_| {
@@ -123,8 +125,7 @@ fn recover_replica(
 ) -> Result<(), StartError> {
     let (mut log, mut snapshots) = stores.open(key.0)?;
     let mut application = find(kinds, &record.definition.kind)?.scratch(&stores.databases, key)?;
-    let replay =
-        Replay::of(&log, &snapshots, &mut application, || Ok(LogIndex::new(wall_time()).max(floor)))?;
+    let replay = replay(&log, &snapshots, &mut application, || Ok(LogIndex::new(wall_time()).max(floor)))?;
     let survivor = members::voters([key.member()]).map_err(failed)?;
     let survivor = survivor.reserve_ids_below(members::id(record.last_member).next());
     Ok(replay.install(&mut log, &mut snapshots, &survivor)?)

@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use synod_membership::configuration::History;
 use synod_mux::{Multiplexer, Routes};
 use synod_node::NodeError;
+use synod_replica::internal::stores::IdleLog as _;
 use synod_service::internal::Feed;
 use synod_transport::host::HostError;
 use synod_transport::ids::{ClusterId, Incarnation, Position};
@@ -200,7 +201,7 @@ impl Factory {
     }
 }
 
-/// See [`Log::last_after`].
+/// The last entry in the log or the snapshot. Fails if entries between the two are lost.
 pub(super) fn last_entry(log: &Log, snapshot: Position) -> Result<Position, StartError> {
     let damaged = || StoreError::Damaged("the snapshot of a group is missing or too old".to_owned()).into();
     log.last_after(snapshot).ok_or_else(damaged)

@@ -1,0 +1,124 @@
+//! The same replica on the threads of the standard library, with the driver of `synod-blocking`.
+
+mod runtime;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use synod_transport::ids::NodeId;
+use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
+use synod_transport::service::Service;
+use synod_transport::store::{LogStore, LogSummary, SnapshotStore};
+
+use crate::error::{CallError, OpenError};
+use crate::node::launch::{self, Owner};
+use crate::node::queue::lock;
+use crate::node::roster::RosterHistory;
+use crate::options::Options;
+use crate::status::{Member, Status};
+use runtime::{Slot, Threads, block_on, drive};
+
+/// A running replica whose calls block. They behave like those of `synod_replica::Replica`, and both kinds
+/// can be in one cluster. Threads share it by reference, and it ends soon after it is dropped.
+///
+/// It runs two threads, and up to three more for each peer.
+pub struct Replica<V> {
+    node: Owner,
+    slot: Arc<Slot<V>>,
+}
+
+impl<V: Service + Send + 'static> Replica<V> {
+    /// Checks the stores, and starts the replica. It doesn't wait for other nodes.
+    ///
+    /// `protocol` is `Raft::new` or `MultiPaxos::new`. `send` takes an address, a request and a timeout, and
+    /// returns the response of [`receive`](Self::receive) there. It must give up after the timeout. Return
+    /// [`io::ErrorKind::ConnectionRefused`] only if the request has certainly not arrived.
+    ///
+    /// # Errors
+    /// An [`OpenError`], above all if the stores don't belong together.
+    pub fn open<L: ReplicatedLog<RosterHistory> + Send + 'static>(
+        protocol: fn(Config, RosterHistory, &LogSummary) -> Result<L, RestoreError>,
+        log: impl LogStore + Send + 'static,
+        snapshots: impl SnapshotStore + Send + 'static,
+        service: V,
+        send: impl Fn(String, Bytes, Duration) -> io::Result<Bytes> + Send + Sync + 'static,
+        options: Options,
+    ) -> Result<Self, OpenError> {
+        let (runtime, slot) = (Arc::new(Threads::new(send)), Arc::new(Slot::new()));
+        let (stores, target) = ((Box::new(log) as _, snapshots, service), Arc::clone(&slot));
+        Ok(Self {
+            node: launch::open(protocol, stores, options, runtime, |parts| drive(parts, target))?,
+            slot,
+        })
+    }
+
+    /// Handles a request from another node's `send`, and returns the response. Your server must authenticate
+    /// its peers. It needs a thread for each request, because a forwarded command waits for further requests.
+    pub fn receive(&self, request: Bytes) -> Bytes {
+        block_on(self.node.receive(request))
+    }
+
+    /// Replicates a command, and returns the reply of the leader's service.
+    pub fn propose(&self, command: impl Into<Bytes>) -> Result<Bytes, CallError> {
+        block_on(self.node.propose(command.into()))
+    }
+
+    /// A linearizable read of this node's service. `look` runs on the driver's thread, so it should be short.
+    pub fn read<R: Send + 'static>(
+        &self,
+        look: impl FnOnce(&V) -> R + Send + 'static,
+    ) -> Result<R, CallError> {
+        let look = Arc::new(Mutex::new(Some(look)));
+        block_on(self.node.read(|left| {
+            let look = Arc::clone(&look);
+            let once = move |service: &V| lock(&look).take().map(|look| look(service));
+            let late = || CallError::Unavailable("the read has outlasted its timeout".to_owned());
+            std::future::ready(
+                self.slot.with(|node| node.read(once, left)).and_then(|it| it.ok_or_else(late)),
+            )
+        }))
+    }
+
+    /// Adds the running node at this address as a learner, or moves the member whose stores it has.
+    pub fn add(&self, address: &str) -> Result<NodeId, CallError> {
+        block_on(self.node.add(address.to_owned()))
+    }
+
+    /// Waits until a learner has caught up, and makes it a voter.
+    pub fn promote(&self, id: NodeId) -> Result<(), CallError> {
+        block_on(self.node.promote(id))
+    }
+
+    /// Removes a voter or a learner, unless that would cost the quorum. A leader hands over first.
+    pub fn remove(&self, id: NodeId) -> Result<(), CallError> {
+        block_on(self.node.remove(id))
+    }
+
+    /// Asks the leader for the members and their lag.
+    pub fn members(&self) -> Result<Vec<Member>, CallError> {
+        block_on(self.node.members())
+    }
+
+    /// What this node knows about itself. It needs no leader.
+    pub fn status(&self) -> Status {
+        self.node.status()
+    }
+
+    /// Waits until the node has failed or was stopped, and returns which.
+    pub fn failed(&self) -> CallError {
+        block_on(self.node.ended())
+    }
+
+    /// Hands over the leadership, waits for the calls in progress, and drops the stores and the service.
+    pub fn stop(&self) {
+        block_on(self.node.stop());
+    }
+}
+
+impl<V> fmt::Debug for Replica<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Replica").field(&self.node.status()).finish()
+    }
+}

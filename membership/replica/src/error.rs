@@ -1,0 +1,75 @@
+use synod_membership::configuration::ChangeError;
+use synod_transport::ids::{ClusterId, LogIndex};
+use synod_transport::replication::RestoreError;
+use synod_transport::store::StoreError;
+
+const REMEDY: &str =
+    "put the right stores back, or empty all of them, remove the member and add the node again";
+
+/// Why a replica didn't open. No data was lost.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OpenError {
+    /// The options are invalid, or don't fit the stores. The text says what to change.
+    #[error("{0}")]
+    Options(String),
+    /// The log is missing, or older than the snapshot or the service's state.
+    #[error("the log ends at entry {log}, but the snapshot or the state has entry {needed}; {REMEDY}")]
+    LogBehind {
+        /// The last entry in the log.
+        log: LogIndex,
+        /// An entry that the log once had.
+        needed: LogIndex,
+    },
+    /// The snapshot is missing, or older than the log.
+    #[error("the log is purged through entry {purged}, but the snapshot ends at {snapshot}; {REMEDY}")]
+    SnapshotBehind {
+        /// The last entry in the snapshot, or zero.
+        snapshot: LogIndex,
+        /// The last purged entry.
+        purged: LogIndex,
+    },
+    /// The log belongs to this cluster, and the snapshot doesn't.
+    #[error("the log belongs to {0:?}, but the snapshot doesn't; {REMEDY}")]
+    ForeignSnapshot(ClusterId),
+    /// The protocol refuses its settings or the log, for example the log of another protocol.
+    #[error(transparent)]
+    Protocol(#[from] RestoreError),
+    /// A store or the service has failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The driver refuses the service, or the system has no thread or no random bits.
+    #[error("the replica can't run: {0}")]
+    Runtime(#[source] Box<dyn std::error::Error + Send + Sync>),
+}
+
+/// Why a call has no result. Only after [`CallError::Unknown`] can it have taken effect.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CallError {
+    /// Every attempt within the timeout failed, the last one for this reason. Try again later.
+    #[error("nothing was done: {0}")]
+    Unavailable(String),
+    /// The call may have taken effect, may do so later, or never. A change of the members can always be
+    /// repeated. Repeat a command only if your service recognises that.
+    #[error("the outcome is unknown: {0}")]
+    Unknown(String),
+    /// Trying again won't help, for this reason.
+    #[error("{0}")]
+    Refused(String),
+    /// This node was stopped.
+    #[error("the node has stopped")]
+    Stopped,
+    /// This node has ended with this error. Find the cause before you open it again.
+    #[error("the node has failed: {0}")]
+    Failed(String),
+}
+
+impl From<ChangeError> for CallError {
+    fn from(error: ChangeError) -> Self {
+        match error {
+            ChangeError::NotAMember(_) | ChangeError::Invalid(_) => Self::Refused(error.to_string()),
+            _ => Self::Unavailable(error.to_string()),
+        }
+    }
+}

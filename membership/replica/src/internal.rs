@@ -1,0 +1,8 @@
+//! The rules that `synod` shares with this crate. It has stored formats and an RPC of its own, so it uses
+//! them without the handle. They may change in any release.
+#![allow(missing_docs, reason = "no public API")]
+
+pub mod recovery;
+pub mod steps;
+pub mod stores;
+pub mod view;

@@ -1,0 +1,30 @@
+//! A replica without its runtime, which both handles share.
+//!
+//! ```text
+//!  handle ─▶ calls ──▶ changes ─▶ driver ─▶ observed ─▶ protocol ─▶ stamp ─▶ the user's log
+//!              │          ▲         ▲ │
+//!              │        server ─────┘ └─▶ links
+//!              ▼          ▲                 ▼
+//!            the user's `send` and `receive`
+//! ```
+//!
+//! `stores` decides whether a node may start, `enrolment` makes a new node a member, and `launch` starts the
+//! driver. The logic is async, and reaches timers, threads and the network only through `runtime`.
+
+mod calls;
+mod changes;
+mod enrolment;
+pub(crate) mod launch;
+pub(crate) mod links;
+mod message;
+pub(crate) mod observed;
+mod peers;
+pub(crate) mod queue;
+pub(crate) mod roster;
+pub(crate) mod runtime;
+mod server;
+mod settings;
+pub(crate) mod shared;
+mod stamp;
+mod stores;
+mod upkeep;

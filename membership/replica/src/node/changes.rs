@@ -1,0 +1,209 @@
+//! What the leader does for a call. A change of the members takes safe steps towards a goal, so any leader
+//! can repeat or finish it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_membership::configuration::{self, Change, ChangeError, Configuration, StoreId};
+use synod_transport::ids::{LogIndex, NodeId, Position};
+use synod_transport::quorum::{Majority, NodeSet, Phase, QuorumSystem as _, Verdict};
+use synod_transport::replication::{Command, News};
+
+use super::message::{Call, Request, encode_members};
+use super::peers::Peer;
+use super::roster::{Contact, Contacts, Edit, NO_SOCKET, check_addresses};
+use super::shared::Node;
+use super::stamp::Identity;
+use crate::error::CallError;
+use crate::internal::steps::{Goal, Step, voters_after};
+use crate::internal::view::{Plan, View};
+use crate::status::Member;
+
+impl Node {
+    pub(super) async fn perform(&self, call: &Call, timeout: Duration) -> Result<Bytes, CallError> {
+        let (id, goal) = match call {
+            Call::Propose(command) => return self.driver()?.propose(command.clone(), timeout).await,
+            Call::Members => return self.list_members(),
+            Call::Add(address) => {
+                let id = self.add_here(address, timeout).await?;
+                return Ok(Bytes::copy_from_slice(&id.get().to_le_bytes()));
+            }
+            Call::Promote(id) => (*id, Goal { voters: vec![*id], ..Goal::default() }),
+            Call::Remove(id) => (*id, Goal { removed: vec![*id], ..Goal::default() }),
+        };
+        let mut has_acted = false;
+        loop {
+            match self.step_towards(id, &goal, timeout).await {
+                Ok(true) => has_acted = true,
+                Ok(false) => return Ok(Bytes::new()),
+                Err(error) => return Err(if has_acted { error.into_unknown() } else { error }),
+            }
+        }
+    }
+
+    /// Returns false if the goal for this member was already reached.
+    async fn step_towards(&self, id: NodeId, goal: &Goal, timeout: Duration) -> Result<bool, CallError> {
+        let Plan { based_on, members, step } = self.plan(goal, timeout).await?;
+        if members.get(id).is_none() && !(goal.removed.contains(&id) && members.is_retired(id)) {
+            return Err(ChangeError::NotAMember(id).into());
+        }
+        let own = self.identity().id;
+        let Some(step) = step else { return Ok(false) };
+        if let Step::Change(change) = step {
+            self.check_quorum(&members, &change).await?;
+            if change != Change::Demote(own) {
+                return self.edit(based_on, change, Contacts::new(), timeout).await.map(|()| true);
+            }
+        }
+        self.driver()?.command(Command::Transfer(None), timeout).await?;
+        Err(CallError::Unavailable("the leader has handed over".to_owned()))
+    }
+
+    /// Adds the node at this address as a learner, or moves the member whose stores it has.
+    async fn add_here(&self, address: &str, timeout: Duration) -> Result<NodeId, CallError> {
+        let presence = self.ask(address, &Request::Probe).await.map_err(CallError::Unavailable)?;
+        self.check_peer(address, &presence).map_err(CallError::Refused)?;
+        let Plan { based_on, members, .. } = self.plan(&Goal::default(), timeout).await?;
+        let (found, own, mut contacts) = (presence.identity, self.identity(), self.contacts());
+        let contact = Contact { store: found.store, address: address.to_owned() };
+        let listed = contacts.iter().find(|(_, it)| it.store == found.store).map(|(id, _)| *id);
+        let member = Identity { id: listed.unwrap_or(members.next_id()), store: found.store, ..own };
+        let before = contacts.insert(member.id, contact.clone());
+        check_newcomer(address, found, member, &contacts).map_err(CallError::Refused)?;
+        let (id, store) = (member.id, StoreId(member.store));
+        let change = match before {
+            None => Some(Change::AddLearner { id, store, address: NO_SOCKET }),
+            Some(before) if before == contact => None,
+            Some(before) if self.reach(id).await.is_ok() => {
+                let why = format!("{address:?} is a copy of member {id}, which runs at {:?}", before.address);
+                return Err(CallError::Refused(why));
+            }
+            Some(_) => Some(Change::LeaveJoint),
+        };
+        if let Some(change) = change {
+            self.edit(based_on, change, contacts, timeout).await?;
+        }
+        self.recognise(member, address, presence).await.map(|_| id).map_err(CallError::Unknown)
+    }
+
+    /// Logs the contacts that the roster lacks after an adoption, or the new address of the only voter.
+    pub(super) async fn complete_roster(&self) -> Result<(), CallError> {
+        let based_on = self.state().peers.at;
+        let contacts = self.contacts();
+        if self.state().peers.roster.as_ref().is_some_and(|it| it.contacts == contacts) {
+            return Ok(());
+        }
+        check_addresses(contacts.values().map(|it| &it.address)).map_err(CallError::Refused)?;
+        self.edit(based_on, Change::LeaveJoint, contacts, self.options.consensus.election_timeout).await
+    }
+
+    /// What the roster should say about the current members.
+    fn contacts(&self) -> Contacts {
+        let state = self.state();
+        let Some(roster) = &state.peers.roster else { return Contacts::new() };
+        let mut contacts = roster.contacts_or(&state.peers.adopted);
+        let own = Contact { store: state.identity.store, address: self.options.address.clone() };
+        contacts.insert(state.identity.id, own);
+        contacts
+    }
+
+    async fn plan(&self, goal: &Goal, timeout: Duration) -> Result<Plan, CallError> {
+        // A deposed leader must not report a goal as reached.
+        self.driver()?.catch_up(timeout).await?;
+        self.leaders_view()?.plan(|_| Ok::<_, CallError>(goal.clone()))?.ok_or_else(deposed)
+    }
+
+    async fn edit(
+        &self,
+        based_on: Position,
+        change: Change,
+        contacts: Contacts,
+        timeout: Duration,
+    ) -> Result<(), CallError> {
+        let edit = Edit { request: configuration::Request { based_on, change }, contacts };
+        match self.driver()?.command(Command::Change(edit), timeout).await? {
+            News::Refused(error) => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails unless the new voters, and a quorum after the change, answer right now. The protocol counts a
+    /// member as live for two election timeouts after its crash, and no change can repair a lost quorum.
+    async fn check_quorum(&self, members: &Configuration, change: &Change) -> Result<(), CallError> {
+        let Some(voters) = voters_after(members, change) else { return Ok(()) };
+        let (quorum, own) = (Majority::new(NodeSet::first(voters.len())), self.identity().id);
+        let is_won = |live| quorum.verdict(Phase::Two, live, NodeSet::EMPTY) == Verdict::Won;
+        let mut failure = CallError::Refused("the last voter can't be removed".to_owned());
+        let mut live = NodeSet::EMPTY;
+        for (slot, id) in voters.into_iter().enumerate() {
+            let needs_no_probe = id == own || (members.votes(id) && is_won(live));
+            match if needs_no_probe { Ok(()) } else { self.reach(id).await } {
+                Ok(()) => live = live.with(slot),
+                Err(why) if !members.votes(id) => return Err(CallError::Unavailable(why)),
+                Err(why) => failure = CallError::Unavailable(format!("{}: {why}", ChangeError::NoLiveQuorum)),
+            }
+        }
+        if is_won(live) { Ok(()) } else { Err(failure) }
+    }
+
+    /// Fails unless this member answers at its listed address.
+    async fn reach(&self, id: NodeId) -> Result<(), String> {
+        let (member, address) = self.state().locate(id).ok_or("the member has no address")?;
+        let presence = self.ask(&address, &Request::Probe).await?;
+        self.recognise(member, &address, presence).await.map(drop)
+    }
+
+    fn list_members(&self) -> Result<Bytes, CallError> {
+        let (View { members: (_, members), matched, .. }, problem) =
+            (self.leaders_view()?, self.report()?.problem());
+        let state = self.state();
+        Ok(encode_members(members.iter().map(|(id, _)| {
+            let (peer, is_leader) = (state.peers.all.get(&id), id == state.identity.id);
+            let lag =
+                matched.get(&id).filter(|it| **it > LogIndex::ZERO).map(|it| state.last.index.since(*it));
+            Member {
+                id,
+                address: peer.map(|it| it.contact.address.clone()).unwrap_or_default(),
+                is_voter: members.votes(id),
+                is_leader,
+                lag: if is_leader { Some(0) } else { lag },
+                problem: if is_leader { problem.clone() } else { peer.and_then(Peer::problem) },
+            }
+        })))
+    }
+
+    pub(super) fn leaders_view(&self) -> Result<View, CallError> {
+        self.state().view.clone().filter(|view| view.standing.situation.is_some()).ok_or_else(deposed)
+    }
+}
+
+/// Fails unless the node `found` can be this member in a roster with these contacts.
+fn check_newcomer(
+    address: &str,
+    found: Identity,
+    member: Identity,
+    contacts: &Contacts,
+) -> Result<(), String> {
+    if found.is_member() && found != member {
+        let owner = match found.cluster == member.cluster {
+            true => format!("the removed member {}", found.id),
+            false => format!("another cluster, {:032x}", found.cluster.0),
+        };
+        return Err(format!(
+            "{address:?} has the data of {owner}; start it with empty stores and `Start::Join`"
+        ));
+    }
+    // A member that moves may take the address of one that has moved too.
+    let mut others = contacts.iter().filter(|(id, _)| **id != member.id && !found.is_member());
+    if let Some((other, _)) = others.find(|(_, it)| it.address == address) {
+        return Err(format!("member {other} had the address {address:?} and other stores; remove it first"));
+    }
+    if member.id > Identity::MAX_ID {
+        return Err("the cluster has used all ids".to_owned());
+    }
+    check_addresses(contacts.values().map(|it| &it.address))
+}
+
+fn deposed() -> CallError {
+    CallError::Unavailable("the leader has changed".to_owned())
+}

@@ -1,0 +1,106 @@
+//! Opens the stores, and starts a driver on them as soon as the node is a member.
+
+use std::ops::Deref;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
+use synod_transport::rng::Rng;
+use synod_transport::service::Service;
+use synod_transport::store::{LogStore, LogSummary, SnapshotStore};
+
+use super::links::Links;
+use super::message::Invitation;
+use super::observed::Observed;
+use super::queue::lock;
+use super::roster::RosterHistory;
+use super::runtime::{Driver, Runtime};
+use super::shared::{Node, State};
+use super::stamp::Identity;
+use super::stores::Stores;
+use crate::error::{CallError, OpenError};
+use crate::options::Options;
+
+/// What a driver runs on.
+pub(crate) struct Parts<'a, L, T, V> {
+    pub(crate) machine: Observed<L>,
+    pub(crate) stores: Stores<T, V>,
+    pub(crate) links: Links,
+    pub(crate) options: &'a Options,
+}
+
+/// What the handles share. The node ends when this is dropped.
+pub(crate) struct Owner(Arc<Node>);
+
+/// This blocks, and so may `drive`.
+pub(crate) fn open<L, T, V>(
+    protocol: fn(Config, RosterHistory, &LogSummary) -> Result<L, RestoreError>,
+    stores: (Box<dyn LogStore + Send>, T, V),
+    options: Options,
+    runtime: Arc<dyn Runtime>,
+    drive: impl FnOnce(Parts<'_, L, T, V>) -> Result<Arc<dyn Driver>, OpenError> + Send + 'static,
+) -> Result<Owner, OpenError>
+where
+    L: ReplicatedLog<RosterHistory> + 'static,
+    T: SnapshotStore + Send + 'static,
+    V: Service + Send + 'static,
+{
+    options.check()?;
+    let seed = options.simulation_seed.map_or_else(getrandom::u64, Ok);
+    let mut rng = Rng::new(seed.map_err(|error| OpenError::Runtime(error.to_string().into()))?);
+    let config = Config { seed: rng.next_u64(), ..options.consensus.clone() };
+    let restore = move |own: Identity, summary: &LogSummary| {
+        protocol(Config { id: own.id, ..config.clone() }, RosterHistory::new(own), summary)
+    };
+    let mut stores =
+        Stores::open(stores, &options, &mut rng, &|own, summary| restore(own, summary).map(drop))?;
+    let identity = stores.log.identity;
+    let launch = move |node: &Arc<Node>, invitation: Option<Invitation>| {
+        if let Some(Invitation { identity, founders }) = invitation {
+            stores.enrol(identity, founders.as_ref())?;
+        }
+        let (own, options) = (stores.log.identity, &node.options);
+        let adopted = Some(options.adopted()).filter(|_| own.cluster.is_adopted()).unwrap_or_default();
+        let mut protocol = restore(own, &stores.resume(adopted.clone())?)?;
+        protocol.trust_seed();
+        node.state().peers.adopted = adopted;
+        let (machine, links) = (Observed::new(protocol, node, own.store), Links(Arc::downgrade(node)));
+        node.state().identity = own;
+        let driver = drive(Parts { machine, stores, links, options })?;
+        node.driver.get_or_init(|| driver);
+        tracing::info!("this node is member {} of {:?}", own.id, own.cluster.id());
+        Ok(())
+    };
+    let node = Owner(Arc::new(Node {
+        options,
+        protocol: L::NAME,
+        runtime,
+        launch: Mutex::new(None),
+        driver: OnceLock::new(),
+        inbox: Default::default(),
+        rng: Mutex::new(rng),
+        state: Mutex::new(State { identity, ..State::default() }),
+        end: OnceLock::new(),
+    }));
+    if identity.is_member() {
+        launch(&node, None)?;
+    } else {
+        *lock(&node.launch) = Some(Box::new(launch));
+    }
+    let upkeep = Box::pin(Arc::clone(&node).keep_up());
+    node.runtime.spawn(upkeep).map_err(|error| OpenError::Runtime(error.into()))?;
+    Ok(node)
+}
+
+impl Deref for Owner {
+    type Target = Arc<Node>;
+
+    fn deref(&self) -> &Arc<Node> {
+        &self.0
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.0.close(CallError::Stopped);
+    }
+}

@@ -1,0 +1,109 @@
+//! The driver's network. Each peer and class has a queue, and a task that sends everything in that queue as
+//! one request. So frames stay in order, and a slow peer or a snapshot delays no heartbeat.
+
+use std::future::poll_fn;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use synod_transport::ids::{NodeId, Position};
+use synod_transport::net::{Class, Closed, Frame, Inbound, Received, SendError, Transport};
+
+use super::message::{MAX_FRAME_BYTES, Presence, Request, Sender};
+use super::queue::Queue;
+use super::shared::Node;
+use crate::error::CallError;
+
+/// The node owns the driver's handle, so the driver must not own the node.
+pub(crate) struct Links(pub(super) Weak<Node>);
+
+impl Transport for Links {
+    fn try_send(&mut self, to: NodeId, class: Class, frame: Frame) -> Result<(), SendError> {
+        self.0.upgrade().map_or(Ok(()), |node| node.enqueue(to, class, frame.join()))
+    }
+
+    /// Neither driver waits for room: the protocol repeats what a full queue drops.
+    fn poll_ready(&mut self, _: &mut Context<'_>, _: NodeId, _: Class) -> Poll<Result<(), SendError>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Inbound for Links {
+    fn poll_recv(
+        &mut self,
+        cx: &mut Context<'_>,
+        out: &mut Vec<Received>,
+        max: usize,
+    ) -> Poll<Result<usize, Closed>> {
+        let (Some(node), before) = (self.0.upgrade(), out.len()) else { return Poll::Pending };
+        for queue in &node.inbox {
+            if let Poll::Ready(frames) = queue.poll_take(cx, max / Class::ALL.len(), usize::MAX)? {
+                out.extend(frames);
+            }
+        }
+        if out.len() == before { Poll::Pending } else { Poll::Ready(Ok(out.len() - before)) }
+    }
+}
+
+impl Node {
+    /// An empty frame only asks whether the peer accepts this node.
+    pub(super) fn enqueue(self: &Arc<Self>, to: NodeId, class: Class, bytes: Bytes) -> Result<(), SendError> {
+        let mut state = self.state();
+        if self.end.get().is_some() {
+            return Ok(());
+        }
+        let from = state.identity.id;
+        let queues = &mut state.peers.all.get_mut(&to).ok_or(SendError::UnknownPeer(to))?.queues;
+        let is_new = !queues.contains_key(&class);
+        let queue = Arc::clone(queues.entry(class).or_default());
+        drop(state);
+        if is_new {
+            let task = Arc::clone(self).drain(Arc::clone(&queue), to, class);
+            if let Err(error) = self.runtime.spawn(Box::pin(task)) {
+                self.close(CallError::Failed(format!("no thread can send to member {to}: {error}")));
+            }
+        }
+        if queue.push(Received { from, class, bytes }) { Ok(()) } else { Err(SendError::Full(to)) }
+    }
+
+    async fn drain(self: Arc<Self>, queue: Arc<Queue>, to: NodeId, class: Class) {
+        while let Ok(frames) = poll_fn(|cx| queue.poll_take(cx, usize::MAX, MAX_FRAME_BYTES)).await {
+            let frames = frames.into_iter().map(|it| it.bytes).filter(|it| !it.is_empty()).collect();
+            let answer = self.deliver(to, class, frames).await;
+            if answer.is_err() {
+                // These frames are outdated by the time that the peer returns.
+                queue.clear();
+            }
+            self.note(to, class, answer);
+        }
+    }
+
+    async fn deliver(&self, id: NodeId, class: Class, frames: Vec<Bytes>) -> Result<Presence, String> {
+        let (to, address) = self.state().locate(id).ok_or("the member was removed")?;
+        let presence =
+            self.ask(&address, &Request::Frames { from: self.sender(), to, class, frames }).await?;
+        self.recognise(to, &address, presence).await
+    }
+
+    fn sender(&self) -> Sender {
+        let (state, address) = (self.state(), self.options.address.clone());
+        let is_listed = state.locate(state.identity.id).is_some_and(|(_, listed)| listed == address);
+        let listed_at = if is_listed { state.peers.at } else { Position::ZERO };
+        Sender { identity: state.identity, address, listed_at }
+    }
+
+    fn note(&self, id: NodeId, class: Class, answer: Result<Presence, String>) {
+        let mut state = self.state();
+        let Some(peer) = state.peers.all.get_mut(&id) else { return };
+        let failure = answer.as_ref().err().filter(|_| peer.answers.values().all(Result::is_ok)).cloned();
+        if class == Class::Control && answer.is_ok() && peer.presence().is_none() {
+            // The peer is back, and the other classes may have nothing to send that would show it.
+            peer.answers.clear();
+        }
+        peer.answers.insert(class, answer);
+        drop(state);
+        if let Some(why) = failure {
+            tracing::warn!(member = %id, "a message was not delivered: {why}");
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! The requests and responses that the user's network carries. Each begins with [`FORMAT`] and a kind, and
+//! ends with a CRC-32C, because we know nothing about that network.
+
+use bytes::Bytes;
+use synod_transport::ids::{LogIndex, NodeId, Position, Term};
+use synod_transport::machine::Message as _;
+use synod_transport::net::Class;
+use synod_transport::store::snapshot::crc32c;
+use synod_transport::wire::{Reader, WireError, Writer};
+
+use super::roster::{MAX_ADDRESS_BYTES, Roster, decode_text, encode_bytes};
+use super::stamp::Identity;
+use crate::error::CallError;
+use crate::status::Member;
+
+const FORMAT: u32 = u32::from_le_bytes(*b"syr1");
+/// The longest frame of both drivers, and so about the longest request.
+pub(super) const MAX_FRAME_BYTES: usize = 1 << 20;
+pub(super) const MAX_COMMAND_BYTES: usize = MAX_FRAME_BYTES - 256;
+
+pub(super) enum Request {
+    /// Asks for the receiver's [`Presence`].
+    Probe,
+    Invite(Invitation),
+    Frames {
+        from: Sender,
+        to: Identity,
+        class: Class,
+        frames: Vec<Bytes>,
+    },
+    /// For the leader of this term. It recognises a repeated request by the nonce.
+    Call {
+        to: Identity,
+        term: Term,
+        nonce: u64,
+        call: Call,
+    },
+}
+
+/// Makes the waiting node with this store a member.
+pub(super) struct Invitation {
+    pub(super) identity: Identity,
+    pub(super) founders: Option<Roster>,
+}
+
+pub(super) struct Sender {
+    pub(super) identity: Identity,
+    pub(super) address: String,
+    /// The sender's latest roster, or zero unless that has the sender at this address.
+    pub(super) listed_at: Position,
+}
+
+/// What only the leader can do.
+#[derive(Clone)]
+pub(super) enum Call {
+    Propose(Bytes),
+    Add(String),
+    Promote(NodeId),
+    Remove(NodeId),
+    Members,
+}
+
+pub(super) enum Response {
+    /// Answers all but calls, and any request that was meant for another node.
+    Presence(Presence),
+    Outcome(Result<Bytes, CallError>),
+}
+
+/// Who runs at an address, and how well.
+#[derive(Clone)]
+pub(super) struct Presence {
+    pub(super) identity: Identity,
+    pub(super) address: String,
+    pub(super) protocol: String,
+    pub(super) founders_hash: u64,
+    pub(super) applied: LogIndex,
+    pub(super) problem: Option<String>,
+}
+
+impl Request {
+    pub(super) fn encode(&self) -> Bytes {
+        match self {
+            Self::Probe => seal(0, |_| {}),
+            Self::Invite(Invitation { identity, founders }) => seal(1, |out| {
+                identity.encode(out);
+                founders.iter().for_each(|roster| roster.encode(out));
+            }),
+            Self::Frames { from, to, class, frames } => seal(2, |out| {
+                from.identity.encode(out);
+                encode_bytes(&from.address, out);
+                out.position(from.listed_at);
+                to.encode(out);
+                out.u8(class.number());
+                frames.iter().for_each(|frame| encode_bytes(frame, out));
+            }),
+            Self::Call { to, term, nonce, call } => seal(3, |out| {
+                to.encode(out);
+                out.u64(term.get());
+                out.u64(*nonce);
+                call.encode(out);
+            }),
+        }
+    }
+
+    pub(super) fn decode(bytes: Bytes) -> Result<Self, WireError> {
+        if bytes.len() > 2 * MAX_FRAME_BYTES {
+            let (value, limit) = (bytes.len() as u64, 2 * MAX_FRAME_BYTES as u64);
+            return Err(WireError::OverLimit { field: "the length", value, limit });
+        }
+        let from = &mut unseal(bytes)?;
+        Ok(match from.u8()? {
+            0 => Self::Probe,
+            1 => Self::Invite(Invitation {
+                identity: Identity::decode(from)?,
+                founders: (from.remaining() > 0).then(|| Roster::decode(from)).transpose()?,
+            }),
+            2 => Self::Frames {
+                from: Sender {
+                    identity: Identity::decode(from)?,
+                    address: address(from)?,
+                    listed_at: from.position()?,
+                },
+                to: Identity::decode(from)?,
+                class: from.u8().and_then(|it| Class::from_number(it).ok_or(undefined("the class", it)))?,
+                frames: until_end(from, |from| from.u32().and_then(|len| from.bytes(len as usize)))?,
+            },
+            3 => Self::Call {
+                to: Identity::decode(from)?,
+                term: from.term()?,
+                nonce: from.u64()?,
+                call: Call::decode(from)?,
+            },
+            kind => return Err(undefined("the kind of request", kind)),
+        })
+    }
+}
+
+impl Call {
+    fn encode(&self, out: &mut Writer) {
+        out.u8(match self {
+            Self::Propose(_) => 0,
+            Self::Add(_) => 1,
+            Self::Promote(_) => 2,
+            Self::Remove(_) => 3,
+            Self::Members => 4,
+        });
+        match self {
+            Self::Propose(command) => out.raw(command),
+            Self::Add(address) => encode_bytes(address, out),
+            Self::Promote(id) | Self::Remove(id) => out.u64(id.get()),
+            Self::Members => {}
+        }
+    }
+
+    fn decode(from: &mut Reader) -> Result<Self, WireError> {
+        Ok(match from.u8()? {
+            0 => Self::Propose(from.bytes(from.remaining())?),
+            1 => Self::Add(address(from)?),
+            2 => Self::Promote(from.node()?),
+            3 => Self::Remove(from.node()?),
+            4 => Self::Members,
+            kind => return Err(undefined("the kind of call", kind)),
+        })
+    }
+}
+
+impl Response {
+    pub(super) fn encode(&self) -> Bytes {
+        match self {
+            Self::Presence(presence) => seal(16, |out| {
+                presence.identity.encode(out);
+                encode_bytes(&presence.address, out);
+                encode_bytes(&presence.protocol, out);
+                out.u64(presence.founders_hash);
+                out.u64(presence.applied.get());
+                encode_bytes(presence.problem.as_deref().unwrap_or_default(), out);
+            }),
+            Self::Outcome(Ok(reply)) => seal(17, |out| out.raw(reply)),
+            Self::Outcome(Err(CallError::Unknown(why))) => seal(18, |out| encode_bytes(why, out)),
+            Self::Outcome(Err(CallError::Refused(why))) => seal(19, |out| encode_bytes(why, out)),
+            Self::Outcome(Err(CallError::Unavailable(why))) => seal(20, |out| encode_bytes(why, out)),
+            // The caller's own node hasn't ended, so it can try another leader.
+            Self::Outcome(Err(ended)) => seal(20, |out| encode_bytes(ended.to_string(), out)),
+        }
+    }
+
+    pub(super) fn decode(bytes: Bytes) -> Result<Self, WireError> {
+        let from = &mut unseal(bytes)?;
+        Ok(match from.u8()? {
+            16 => Self::Presence(Presence {
+                identity: Identity::decode(from)?,
+                address: address(from)?,
+                protocol: text(from)?,
+                founders_hash: from.u64()?,
+                applied: from.index()?,
+                problem: problem(from)?,
+            }),
+            17 => Self::Outcome(Ok(from.bytes(from.remaining())?)),
+            18 => Self::Outcome(Err(CallError::Unknown(text(from)?))),
+            19 => Self::Outcome(Err(CallError::Refused(text(from)?))),
+            20 => Self::Outcome(Err(CallError::Unavailable(text(from)?))),
+            kind => return Err(undefined("the kind of response", kind)),
+        })
+    }
+}
+
+/// The reply to [`Call::Members`].
+pub(super) fn encode_members(members: impl Iterator<Item = Member>) -> Bytes {
+    let out = &mut Writer::default();
+    for member in members {
+        out.u64(member.id.get());
+        encode_bytes(member.address, out);
+        out.bool(member.is_voter);
+        out.bool(member.is_leader);
+        out.u64(member.lag.unwrap_or(u64::MAX));
+        encode_bytes(member.problem.unwrap_or_default(), out);
+    }
+    out.take()
+}
+
+pub(super) fn decode_members(reply: Bytes) -> Result<Vec<Member>, WireError> {
+    until_end(&mut Reader::new(reply), |from| {
+        Ok(Member {
+            id: from.node()?,
+            address: address(from)?,
+            is_voter: from.bool("the vote")?,
+            is_leader: from.bool("the leadership")?,
+            lag: Some(from.u64()?).filter(|lag| *lag != u64::MAX),
+            problem: problem(from)?,
+        })
+    })
+}
+
+fn seal(kind: u8, fields: impl FnOnce(&mut Writer)) -> Bytes {
+    let mut out = Writer::default();
+    out.u32(FORMAT);
+    out.u8(kind);
+    fields(&mut out);
+    let body = out.take();
+    [&body, crc32c(0, &body).to_le_bytes().as_slice()].concat().into()
+}
+
+fn unseal(mut bytes: Bytes) -> Result<Reader, WireError> {
+    let checksum = Reader::new(bytes.split_off(bytes.len().saturating_sub(4))).u32()?;
+    let (is_intact, mut from) = (crc32c(0, &bytes) == checksum, Reader::new(bytes));
+    match from.u32()? {
+        FORMAT if is_intact => Ok(from),
+        FORMAT => Err(undefined("the checksum", checksum)),
+        format => Err(undefined("the format", format)),
+    }
+}
+
+fn until_end<T>(
+    from: &mut Reader,
+    item: fn(&mut Reader) -> Result<T, WireError>,
+) -> Result<Vec<T>, WireError> {
+    std::iter::from_fn(|| (from.remaining() > 0).then(|| item(from))).collect()
+}
+
+fn address(from: &mut Reader) -> Result<String, WireError> {
+    decode_text(from, MAX_ADDRESS_BYTES)
+}
+
+fn text(from: &mut Reader) -> Result<String, WireError> {
+    decode_text(from, u32::MAX)
+}
+
+fn problem(from: &mut Reader) -> Result<Option<String>, WireError> {
+    Ok(Some(text(from)?).filter(|it| !it.is_empty()))
+}
+
+fn undefined(field: &'static str, value: impl Into<u64>) -> WireError {
+    WireError::Undefined { field, value: value.into() }
+}

@@ -1,0 +1,89 @@
+//! Answers the requests that the user's server passes in.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_transport::ids::Term;
+use synod_transport::net::{Class, Received};
+
+use super::message::{Call, Presence, Request, Response, Sender};
+use super::shared::Node;
+use super::stamp::Identity;
+use crate::error::CallError;
+
+/// How many forwarded calls a node remembers.
+const MAX_NONCES: usize = 1 << 16;
+
+impl Node {
+    pub(crate) async fn receive(self: &Arc<Self>, request: Bytes) -> Bytes {
+        self.respond(request).await.unwrap_or_else(|error| Response::Outcome(Err(error))).encode()
+    }
+
+    async fn respond(self: &Arc<Self>, request: Bytes) -> Result<Response, CallError> {
+        let unreadable =
+            |error| CallError::Unavailable(format!("the request is not from a replica: {error}"));
+        let own = self.identity();
+        match Request::decode(request).map_err(unreadable)? {
+            Request::Probe => {}
+            Request::Invite(invitation) => self.accept(invitation).await,
+            Request::Frames { to, .. } | Request::Call { to, .. } if to != own => self.note_mistake(to),
+            Request::Frames { from, class, frames, .. } => self.take_frames(from, class, frames)?,
+            Request::Call { term, nonce, call, .. } => {
+                return Ok(Response::Outcome(self.take_call(term, nonce, &call).await));
+            }
+        }
+        let report = self.report()?;
+        Ok(Response::Presence(Presence {
+            identity: self.identity(),
+            address: self.options.address.clone(),
+            protocol: self.protocol.to_owned(),
+            founders_hash: self.options.founders_hash(),
+            applied: report.applied,
+            problem: report.problem(),
+        }))
+    }
+
+    /// A stranger stops nobody, because this node may only have got the address of a dead member.
+    fn note_mistake(&self, wanted: Identity) {
+        let mut state = self.state();
+        if wanted.store != state.identity.store && state.mistaken_for.replace(wanted).is_none() {
+            drop(state);
+            tracing::warn!(
+                "{:?} expects its member {} at this node's address",
+                wanted.cluster.id(),
+                wanted.id
+            );
+        }
+    }
+
+    fn take_frames(&self, sender: Sender, class: Class, frames: Vec<Bytes>) -> Result<(), CallError> {
+        let from = sender.identity.id;
+        self.state().peers.admit(sender).map_err(CallError::Refused)?;
+        let queue = self.inbox.get(usize::from(class.number()));
+        match queue.is_some_and(|it| frames.into_iter().all(|bytes| it.push(Received { from, class, bytes })))
+        {
+            true => Ok(()),
+            false => self.report().and(Err(CallError::Unavailable("its queue of frames is full".to_owned()))),
+        }
+    }
+
+    /// An HTTP client or a proxy may repeat a request, and return only the second response. That response
+    /// must not say that nothing was done.
+    async fn take_call(&self, term: Term, nonce: u64, call: &Call) -> Result<Bytes, CallError> {
+        {
+            let state = &mut *self.state();
+            let (sorted, by_age) = &mut state.nonces;
+            if term <= state.first_term {
+                return Err(CallError::Unknown("the leader has restarted".to_owned()));
+            }
+            if !sorted.insert(nonce) {
+                return Err(CallError::Unknown("the network has repeated the request".to_owned()));
+            }
+            by_age.push_back(nonce);
+            for oldest in by_age.drain(..by_age.len().saturating_sub(MAX_NONCES)) {
+                sorted.remove(&oldest);
+            }
+        }
+        self.perform(call, self.options.timeout).await
+    }
+}

@@ -1,0 +1,190 @@
+//! What a node's handles, its tasks and its driver share.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::future::poll_fn;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::task::Poll;
+use std::time::Duration;
+
+use synod_transport::ids::{NodeId, Position, Term};
+use synod_transport::rng::Rng;
+
+use super::message::{Invitation, Presence, Request, Response};
+use super::peers::Peers;
+use super::queue::{Queue, lock};
+use super::runtime::{Driver, Report, Runtime};
+use super::stamp::Identity;
+use crate::error::{CallError, OpenError};
+use crate::internal::view::View;
+use crate::options::Options;
+use crate::status::Status;
+
+/// Owns the stores, and starts the driver on them. It blocks.
+pub(super) type Launch = Box<dyn FnOnce(&Arc<Node>, Option<Invitation>) -> Result<(), OpenError> + Send>;
+
+pub(crate) struct Node {
+    pub(crate) options: Options,
+    pub(super) protocol: &'static str,
+    pub(super) runtime: Arc<dyn Runtime>,
+    /// Present while the node waits to become a member. It stays locked during the launch.
+    pub(super) launch: Mutex<Option<Launch>>,
+    pub(super) driver: OnceLock<Arc<dyn Driver>>,
+    /// The received frames of each class.
+    pub(super) inbox: [Queue; 3],
+    pub(super) rng: Mutex<Rng>,
+    pub(super) state: Mutex<State>,
+    /// Why the node has ended.
+    pub(super) end: OnceLock<CallError>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) identity: Identity,
+    pub(super) peers: Peers,
+    pub(super) view: Option<View>,
+    pub(super) term: Term,
+    /// The term that was stored at the start.
+    pub(super) first_term: Term,
+    /// The end of the log at the last heartbeat or timeout.
+    pub(super) last: Position,
+    /// The nonces of the latest forwarded calls, sorted and in their order of arrival.
+    pub(super) nonces: (BTreeSet<u64>, VecDeque<u64>),
+    /// Why a waiting node isn't a member yet.
+    pub(super) obstacle: Option<String>,
+    /// The member of another cluster, or with other stores, that a peer last looked for at this address.
+    pub(super) mistaken_for: Option<Identity>,
+}
+
+impl State {
+    pub(super) fn leader(&self) -> Option<NodeId> {
+        self.view.as_ref()?.standing.leader
+    }
+
+    /// A peer's identity and address.
+    pub(super) fn locate(&self, id: NodeId) -> Option<(Identity, String)> {
+        let contact = &self.peers.all.get(&id)?.contact;
+        Some((Identity { id, store: contact.store, ..self.identity }, contact.address.clone()))
+    }
+
+    /// Why this node knows no leader.
+    pub(super) fn why_leaderless(&self) -> String {
+        if self.identity.is_member() {
+            let problems = self.peers.all.values().filter_map(|it| Some(format!("; {}", it.problem()?)));
+            return format!("no leader is known{}", problems.collect::<String>());
+        }
+        match self.mistaken_for {
+            Some(Identity { cluster, id, .. }) => format!(
+                "member {id} of {:?} had this address and other stores; remove it, and add this node",
+                cluster.id()
+            ),
+            None => self.obstacle.clone().unwrap_or_else(|| "this node waits to be added".to_owned()),
+        }
+    }
+}
+
+impl Node {
+    pub(crate) fn status(&self) -> Status {
+        let (report, state) = (self.report(), self.state());
+        let member = Some(state.identity).filter(Identity::is_member);
+        let leader = state.leader().filter(|_| report.is_ok());
+        Status {
+            cluster: member.map(|it| it.cluster.id()),
+            id: member.map(|it| it.id),
+            leader,
+            applied: report.as_ref().map(|it| it.applied).unwrap_or_default(),
+            last: state.last,
+            problem: match report {
+                Err(ended) => Some(ended.to_string()),
+                Ok(_) if leader.is_none() => Some(state.why_leaderless()),
+                Ok(report) => report.problem(),
+            },
+        }
+    }
+
+    /// Waits until the node has ended.
+    pub(crate) async fn ended(&self) -> CallError {
+        loop {
+            match self.report() {
+                Ok(_) => self.runtime.sleep(self.options.consensus.heartbeat_interval).await,
+                Err(ended) => return ended,
+            }
+        }
+    }
+
+    /// Ends the node's tasks, and fails all later calls.
+    pub(super) fn close(&self, why: CallError) {
+        self.end.get_or_init(|| why);
+        self.state().peers.all.clear();
+    }
+
+    /// Fails once the node has ended.
+    pub(super) fn report(&self) -> Result<Report, CallError> {
+        match (self.end.get(), self.driver.get()) {
+            (Some(ended), _) => Err(ended.clone()),
+            (None, Some(driver)) => driver.report(),
+            (None, None) => Ok(Report::default()),
+        }
+    }
+
+    pub(super) fn driver(&self) -> Result<&dyn Driver, CallError> {
+        self.driver.get().map(Arc::as_ref).ok_or_else(|| self.leaderless())
+    }
+
+    pub(crate) fn leaderless(&self) -> CallError {
+        CallError::Unavailable(self.state().why_leaderless())
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    pub(super) fn identity(&self) -> Identity {
+        self.state().identity
+    }
+
+    pub(super) fn random(&self) -> u64 {
+        lock(&self.rng).next_u64()
+    }
+
+    pub(super) async fn exchange(
+        &self,
+        address: &str,
+        request: &Request,
+        timeout: Duration,
+    ) -> io::Result<Response> {
+        let mut sending = self.runtime.send(address.to_owned(), request.encode(), timeout);
+        // An `unwrap` in the user's `send` must not end the task that serves this peer.
+        let panicked = |_| Poll::Ready(Err(io::Error::other("`send` has panicked")));
+        let response = poll_fn(|cx| {
+            catch_unwind(AssertUnwindSafe(|| sending.as_mut().poll(cx))).unwrap_or_else(panicked)
+        })
+        .await?;
+        Response::decode(response)
+            .map_err(|error| io::Error::other(format!("the response is not from a replica: {error}")))
+    }
+
+    /// Sends anything but a call, and returns who has answered.
+    pub(super) async fn ask(&self, address: &str, request: &Request) -> Result<Presence, String> {
+        // Allow for a link of 0.5 Mbit/s.
+        const PER_BYTE_US: u64 = 16;
+        let bytes = match request {
+            Request::Frames { frames, .. } => frames.iter().map(|it| it.len() as u64).sum(),
+            _ => 0,
+        };
+        let timeout = self.options.consensus.election_timeout.saturating_mul(2);
+        match self
+            .exchange(address, request, timeout.saturating_add(Duration::from_micros(bytes * PER_BYTE_US)))
+            .await
+        {
+            Ok(Response::Presence(presence)) => Ok(presence),
+            Ok(Response::Outcome(Ok(_))) => Err(format!("{address:?} has answered another request")),
+            Ok(Response::Outcome(Err(CallError::Unavailable(why)))) => {
+                Err(format!("{address:?} answers: {why}"))
+            }
+            Ok(Response::Outcome(Err(error))) => Err(format!("{address:?} answers: {error}")),
+            Err(error) => Err(format!("{address:?} can't be reached: {error}")),
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! The handle on tokio.
+
+mod runtime;
+
+use std::sync::{Arc, OnceLock};
+use std::{fmt, io};
+
+use bytes::Bytes;
+use synod_node::{Consistency, Handle};
+use synod_transport::ids::NodeId;
+use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
+use synod_transport::service::Service;
+use synod_transport::store::{LogStore, LogSummary, SnapshotStore};
+
+use crate::error::{CallError, OpenError};
+use crate::node::launch::{self, Owner};
+use crate::node::roster::RosterHistory;
+use crate::options::Options;
+use crate::status::{Member, Status};
+use runtime::{Tokio, drive, read};
+
+/// A running replica. It's cheap to clone, and ends soon after the last clone is dropped.
+///
+/// - **Connect** it: your server passes each request to [`receive`](Self::receive).
+/// - **Use** it with [`propose`](Self::propose) and [`read`](Self::read).
+/// - **Operate** it with [`add`](Self::add), [`promote`](Self::promote), [`remove`](Self::remove),
+///   [`members`](Self::members), [`status`](Self::status) and [`stop`](Self::stop).
+///
+/// Every call works on every member. It waits for a leader, and retries while that is safe, until
+/// [`Options::timeout`]. A [`CallError`] says whether the call may have taken effect.
+pub struct Replica<V> {
+    node: Arc<Owner>,
+    /// Set once the node is a member.
+    handle: Arc<OnceLock<Handle<V>>>,
+}
+
+impl<V: Service + Send + 'static> Replica<V> {
+    /// Checks the stores, and starts the replica. It doesn't wait for other nodes.
+    ///
+    /// `protocol` is `Raft::new` or `MultiPaxos::new`. `send` takes an address and a request, passes the
+    /// request to [`receive`](Self::receive) there, and returns the response. The replica applies timeouts.
+    /// Return [`io::ErrorKind::ConnectionRefused`] only if the request has certainly not arrived: a forwarded
+    /// command is then sent again.
+    ///
+    /// # Errors
+    /// An [`OpenError`], above all if the stores don't belong together.
+    pub async fn open<L, F>(
+        protocol: fn(Config, RosterHistory, &LogSummary) -> Result<L, RestoreError>,
+        log: impl LogStore + Send + 'static,
+        snapshots: impl SnapshotStore + Send + 'static,
+        service: V,
+        send: impl Fn(String, Bytes) -> F + Send + Sync + 'static,
+        options: Options,
+    ) -> Result<Self, OpenError>
+    where
+        L: ReplicatedLog<RosterHistory> + Send + 'static,
+        F: Future<Output = io::Result<Bytes>> + Send + 'static,
+    {
+        let is_simulated = options.simulation_seed.is_some();
+        let runtime = Arc::new(Tokio::new(send, is_simulated)?);
+        let (tasks, handle) = (runtime.tasks.clone(), Arc::new(OnceLock::new()));
+        let slot = Arc::clone(&handle);
+        let open = move || {
+            let stores = (Box::new(log) as _, snapshots, service);
+            launch::open(protocol, stores, options, runtime, move |parts| Ok(drive(parts, &tasks, &slot)))
+        };
+        let node = match is_simulated {
+            true => open(),
+            false => {
+                tokio::task::spawn_blocking(open).await.map_err(|error| OpenError::Runtime(error.into()))?
+            }
+        };
+        Ok(Self { node: Arc::new(node?), handle })
+    }
+
+    /// Handles a request from another node's `send`, and returns the response. Call it concurrently: a
+    /// forwarded command is answered only after further requests have replicated it.
+    ///
+    /// Whoever can call this controls the cluster, so your server must authenticate its peers.
+    pub async fn receive(&self, request: Bytes) -> Bytes {
+        self.node.receive(request).await
+    }
+
+    /// Replicates a command of up to 1 MiB less 256 bytes, and returns the reply of the leader's service.
+    pub async fn propose(&self, command: impl Into<Bytes>) -> Result<Bytes, CallError> {
+        self.node.propose(command.into()).await
+    }
+
+    /// A linearizable read: runs `look` on this node's service, once that has every acknowledged write.
+    /// Commands wait meanwhile. If `look` panics, the node ends.
+    pub async fn read<R: Send + 'static>(
+        &self,
+        look: impl FnOnce(&V) -> R + Send + 'static,
+    ) -> Result<R, CallError> {
+        self.node
+            .read(|left| async move { read(self.handle()?, Consistency::Linearizable, |_| (), left).await })
+            .await?;
+        self.read_stale(look).await
+    }
+
+    /// Like [`read`](Self::read), but asks no other node, so the state may be arbitrarily old.
+    pub async fn read_stale<R: Send + 'static>(
+        &self,
+        look: impl FnOnce(&V) -> R + Send + 'static,
+    ) -> Result<R, CallError> {
+        let outcome = read(self.handle()?, Consistency::Stale, look, self.node.options.timeout).await;
+        outcome.map_err(|error| self.node.explain(error))
+    }
+
+    /// Adds the node at this address as a learner, and returns its id. The node must be running, with empty
+    /// stores. If it has the stores of a member instead, this changes that member's address.
+    pub async fn add(&self, address: &str) -> Result<NodeId, CallError> {
+        self.node.add(address.to_owned()).await
+    }
+
+    /// Waits until a learner has caught up, and makes it a voter.
+    pub async fn promote(&self, id: NodeId) -> Result<(), CallError> {
+        self.node.promote(id).await
+    }
+
+    /// Removes a voter or a learner, unless that would cost the quorum. A leader hands over first.
+    pub async fn remove(&self, id: NodeId) -> Result<(), CallError> {
+        self.node.remove(id).await
+    }
+
+    /// Asks the leader for the members and their lag.
+    pub async fn members(&self) -> Result<Vec<Member>, CallError> {
+        self.node.members().await
+    }
+
+    /// What this node knows about itself. It needs no leader.
+    pub fn status(&self) -> Status {
+        self.node.status()
+    }
+
+    /// Waits until the node has failed or was stopped, and returns which.
+    pub async fn failed(&self) -> CallError {
+        self.node.ended().await
+    }
+
+    /// Hands over the leadership, and waits until the stores and the service are dropped. Keep your server
+    /// running until then.
+    pub async fn stop(&self) {
+        self.node.stop().await;
+    }
+
+    fn handle(&self) -> Result<&Handle<V>, CallError> {
+        self.handle.get().ok_or_else(|| self.node.leaderless())
+    }
+}
+
+impl<V> Clone for Replica<V> {
+    fn clone(&self) -> Self {
+        Self { node: Arc::clone(&self.node), handle: Arc::clone(&self.handle) }
+    }
+}
+
+impl<V> fmt::Debug for Replica<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Replica").field(&self.node.status()).finish()
+    }
+}

@@ -1,0 +1,66 @@
+use std::time::Duration;
+
+use synod_transport::ids::{ClusterId, NodeId};
+use synod_transport::replication::Config;
+
+/// How a node becomes a member. Once it is one, its stores decide, so every restart can pass the same value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Start {
+    /// Creates a cluster of the nodes at these addresses, which include this node's. They wait until all of
+    /// them run with empty stores and the same list, in any order.
+    ///
+    /// A lone founder has nobody to ask, so it creates another cluster whenever its stores are empty. Start
+    /// it with [`Join`](Self::Join) once the cluster has grown.
+    Bootstrap(Vec<String>),
+    /// Waits until a member adds this node's address.
+    Join,
+    /// Continues this cluster, whose majority is lost for good, as a new cluster with only this node. Writes
+    /// that this node lacks are lost, and its uncommitted entries take effect. The members of the two
+    /// clusters refuse each other.
+    ///
+    /// [`Status::cluster`](crate::Status::cluster) has the id. A node that has already recovered from this
+    /// cluster only restarts.
+    Recover(ClusterId),
+    /// Takes over stores that a program has written without this crate. Stop all nodes while no change of the
+    /// members is in progress, and give each the same list of all members' ids and addresses. If the stores
+    /// contain no configuration, as with `Static`, all of these members vote, and a quorum is a majority.
+    Adopt(Vec<(NodeId, String)>),
+}
+
+/// The settings of a replica. Start with [`Options::new`], and change fields.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// Where the others reach this node: 1 to 255 bytes that your network understands, such as a URL.
+    pub address: String,
+    /// How this node becomes a member.
+    pub start: Start,
+    /// The protocol's timeouts and limits. The replica chooses `id` and `seed`, and needs `auto_campaign`.
+    pub consensus: Config,
+    /// How long a call may take, including its retries. Default: 10 s, which is enough for several elections.
+    pub timeout: Duration,
+    /// Take a snapshot after this many commands. Default: 100 000.
+    pub snapshot_after_commands: u64,
+    /// Also take one after this many bytes of commands, or after as many as the last snapshot has, if that is
+    /// more. Default: 64 MiB.
+    pub snapshot_after_bytes: u64,
+    /// Makes a replica on tokio deterministic: it uses no thread, no wall clock and no other randomness.
+    #[doc(hidden)]
+    pub simulation_seed: Option<u64>,
+}
+
+impl Options {
+    /// The default settings for the node at this address.
+    pub fn new(address: impl Into<String>, start: Start) -> Self {
+        Self {
+            address: address.into(),
+            start,
+            consensus: Config::new(NodeId::ZERO),
+            timeout: Duration::from_secs(10),
+            snapshot_after_commands: 100_000,
+            snapshot_after_bytes: 64 << 20,
+            simulation_seed: None,
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Stores in memory that outlive their node, and that a test can copy, swap or lose.
+
+use std::io::Read;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use synod_transport::ids::{LogIndex, Position, WriteId};
+use synod_transport::log::Entry;
+use synod_transport::service::{Frozen, Service};
+use synod_transport::store::snapshot::{Chunk, receive};
+use synod_transport::store::{
+    Batch, HardState, LogStore, LogSummary, MemLogStore, MemSnapshotStore, Receipt, SnapshotMeta,
+    SnapshotStore, StoreError,
+};
+
+/// The durable content of a node's three stores.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Image {
+    pub(crate) log: Vec<Written>,
+    pub(crate) snapshot: Option<(SnapshotMeta, Bytes)>,
+    /// The last applied command, and the numbers of all commands.
+    pub(crate) state: (LogIndex, Vec<u64>),
+    /// How many more writes to any store succeed.
+    pub(crate) writes_left: Option<u64>,
+    pub(crate) is_stalled: bool,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Written(Option<LogIndex>, Vec<Entry>, Option<HardState>, Option<Position>);
+
+#[derive(Clone, Default)]
+pub(crate) struct Disk(Arc<Mutex<Image>>);
+
+pub(crate) struct Log {
+    disk: Disk,
+    store: MemLogStore,
+    earlier: u64,
+}
+
+pub(crate) struct Snapshots(Disk, MemSnapshotStore);
+
+/// A durable list of numbers. A command begins with its number, and the reply is the list's length.
+pub(crate) struct Journal(Disk);
+
+impl Disk {
+    pub(crate) fn with(image: Image) -> Self {
+        Self(Arc::new(Mutex::new(image)))
+    }
+
+    pub(crate) fn image(&self) -> MutexGuard<'_, Image> {
+        self.0.lock().unwrap()
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
+    pub(crate) fn open(&self) -> (Log, Snapshots, Journal) {
+        let (image, mut store) = (self.image().clone(), MemLogStore::new());
+        let (earlier, mut snapshots) = (image.log.len() as u64, MemSnapshotStore::new(1 << 30));
+        for (Written(truncate_from, mut entries, hard_state, purge_through), id) in
+            image.log.into_iter().zip(1..)
+        {
+            let (id, append) = (WriteId::new(id), &mut entries);
+            store.submit(Batch { id, truncate_from, append, hard_state, purge_through }).unwrap();
+        }
+        if let Some((snapshot, bytes)) = image.snapshot {
+            receive(&mut snapshots, Chunk { snapshot, offset: 0 }, &bytes).unwrap();
+        }
+        (
+            Log { disk: self.clone(), store, earlier },
+            Snapshots(self.clone(), snapshots),
+            Journal(self.clone()),
+        )
+    }
+
+    fn write(&self) -> Result<MutexGuard<'_, Image>, StoreError> {
+        let mut image = self.image();
+        if let Some(left) = &mut image.writes_left {
+            *left = left.checked_sub(1).ok_or(StoreError::Fatal("the power is off".to_owned()))?;
+        }
+        Ok(image)
+    }
+}
+
+impl Image {
+    pub(crate) fn summary(&self) -> LogSummary {
+        Disk::with(self.clone()).open().0.summary()
+    }
+}
+
+impl LogStore for Log {
+    fn summary(&self) -> LogSummary {
+        self.store.summary()
+    }
+
+    fn has_room(&self) -> bool {
+        true
+    }
+
+    fn submit(&mut self, batch: Batch<'_>) -> Result<(), StoreError> {
+        let written =
+            Written(batch.truncate_from, batch.append.clone(), batch.hard_state, batch.purge_through);
+        self.disk.write()?.log.push(written);
+        self.store.submit(Batch { id: WriteId::new(batch.id.get() + self.earlier), ..batch })
+    }
+
+    fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
+        match std::task::ready!(self.store.poll_durable(cx))?.through().get() - self.earlier {
+            0 => self.poll_durable(cx),
+            through => Poll::Ready(Ok(Receipt::attest(WriteId::new(through)))),
+        }
+    }
+
+    fn read(
+        &self,
+        first: LogIndex,
+        last: LogIndex,
+        max: usize,
+        out: &mut Vec<Entry>,
+    ) -> Result<(), StoreError> {
+        self.store.read(first, last, max, out)
+    }
+}
+
+impl SnapshotStore for Snapshots {
+    fn newest(&self) -> Result<Option<SnapshotMeta>, StoreError> {
+        self.1.newest()
+    }
+
+    fn read_chunk(&self, offset: u64, max_bytes: usize) -> Result<Bytes, StoreError> {
+        self.1.read_chunk(offset, max_bytes)
+    }
+
+    fn begin(&mut self, at: Position) -> Result<(), StoreError> {
+        self.1.begin(at)
+    }
+
+    fn write_chunk(&mut self, offset: u64, chunk: &[u8]) -> Result<(), StoreError> {
+        self.1.write_chunk(offset, chunk)
+    }
+
+    fn install(&mut self, announced: SnapshotMeta) -> Result<(), StoreError> {
+        let mut image = self.0.write()?;
+        self.1.install(announced.clone())?;
+        image.snapshot = Some((announced, self.1.read_chunk(0, usize::MAX)?));
+        Ok(())
+    }
+
+    fn abandon(&mut self) -> Result<(), StoreError> {
+        self.1.abandon()
+    }
+}
+
+impl Journal {
+    pub(crate) fn numbers(&self) -> Vec<u64> {
+        self.0.image().state.1.clone()
+    }
+}
+
+impl Service for Journal {
+    fn apply(&mut self, commands: &[Entry], replies: &mut Vec<Bytes>) -> Result<(), StoreError> {
+        let mut image = self.0.write()?;
+        if image.is_stalled {
+            return Err(StoreError::Stalled("the database is down".to_owned()));
+        }
+        for command in commands {
+            image.state.0 = command.position.index;
+            image.state.1.push(number(&command.payload));
+            replies.push((image.state.1.len() as u64).to_le_bytes().to_vec().into());
+        }
+        Ok(())
+    }
+
+    fn applied(&self) -> LogIndex {
+        self.0.image().state.0
+    }
+
+    fn snapshot(&self) -> Result<Frozen, StoreError> {
+        let (applied, mut numbers) = self.0.image().state.clone();
+        numbers.push(applied.get());
+        Ok(Box::new(move |out| numbers.iter().try_for_each(|it| out.write_all(&it.to_le_bytes()))))
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
+        let mut bytes = Vec::new();
+        snapshot.read_to_end(&mut bytes)?;
+        let mut numbers = Vec::from_iter(bytes.chunks(8).map(number));
+        self.0.write()?.state = (LogIndex::new(numbers.pop().unwrap()), numbers);
+        Ok(())
+    }
+}
+
+pub(crate) fn number(bytes: &[u8]) -> u64 {
+    u64::from_le_bytes(*bytes.first_chunk().unwrap())
+}

@@ -1,0 +1,121 @@
+//! One interface for the handles of both drivers, and the network between them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_replica::{CallError, Member, Replica, Status, blocking};
+use synod_transport::ids::NodeId;
+use synod_transport::rng::Rng;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep_until};
+
+use super::disk::Journal;
+
+#[derive(Clone, Debug)]
+pub(crate) enum Node {
+    Tokio(Replica<Journal>),
+    Blocking(Arc<blocking::Replica<Journal>>),
+}
+
+macro_rules! calls {
+    ($($name:ident($($argument:ident: $type:ty)?) -> $output:ty;)*) => {$(
+        pub(crate) async fn $name(&self, $($argument: $type)?) -> $output {
+            match self.clone() {
+                Self::Tokio(it) => it.$name($($argument)?).await,
+                Self::Blocking(it) => spawn_blocking(move || it.$name($($argument)?)).await.unwrap(),
+            }
+        }
+    )*};
+}
+
+impl Node {
+    calls! {
+        receive(request: Bytes) -> Bytes;
+        propose(command: Vec<u8>) -> Result<Bytes, CallError>;
+        read(look: fn(&Journal) -> Vec<u64>) -> Result<Vec<u64>, CallError>;
+        add(address: &'static str) -> Result<NodeId, CallError>;
+        promote(id: NodeId) -> Result<(), CallError>;
+        remove(id: NodeId) -> Result<(), CallError>;
+        members() -> Result<Vec<Member>, CallError>;
+        failed() -> CallError;
+        stop() -> ();
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        match self {
+            Self::Tokio(it) => it.status(),
+            Self::Blocking(it) => it.status(),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Network {
+    /// The running nodes, each with the number of its start.
+    pub(crate) nodes: BTreeMap<&'static str, (u64, Node)>,
+    /// Requests from and to these nodes time out.
+    pub(crate) isolated: BTreeSet<&'static str>,
+    /// Delays, loses and repeats the requests of nodes on tokio.
+    pub(crate) chaos: Option<Rng>,
+    /// Delivers each of their requests twice.
+    pub(crate) repeats: bool,
+    /// If present, gets all their requests.
+    pub(crate) tap: Option<Vec<Bytes>>,
+}
+
+/// Connects one start of a node to the network.
+#[derive(Clone)]
+pub(super) struct Port {
+    pub(super) network: Weak<Mutex<Network>>,
+    pub(super) address: &'static str,
+    pub(super) start: u64,
+}
+
+impl Port {
+    pub(super) async fn send(self, to: String, request: Bytes) -> io::Result<Bytes> {
+        let (mut delay_ms, mut fault, mut repeats) = (1, u64::MAX, false);
+        if let Some(network) = self.network.upgrade() {
+            let mut network = network.lock().unwrap();
+            network.tap.iter_mut().for_each(|tap| tap.push(request.clone()));
+            repeats = network.repeats;
+            if let Some(rng) = &mut network.chaos {
+                (delay_ms, fault) = (rng.below(20), rng.below(100));
+            }
+        }
+        sleep_until(Instant::now() + Duration::from_millis(delay_ms)).await;
+        let (start, node) = match self.find(&to) {
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => std::future::pending().await,
+            _ if fault == 0 => return Err(io::ErrorKind::ConnectionReset.into()),
+            found => found?,
+        };
+        if repeats || fault == 1 {
+            node.receive(request.clone()).await;
+        }
+        let response = node.receive(request).await;
+        self.answer(&to, start, Some(response).filter(|_| fault != 2))
+    }
+
+    pub(super) fn send_blocking(&self, to: &str, request: Bytes) -> io::Result<Bytes> {
+        let (start, Node::Blocking(node)) = self.find(to)? else { panic!("{to} has another driver") };
+        self.answer(to, start, Some(node.receive(request)))
+    }
+
+    /// A node that has crashed meanwhile doesn't answer.
+    fn answer(&self, to: &str, start: u64, response: Option<Bytes>) -> io::Result<Bytes> {
+        let is_same = self.find(to).is_ok_and(|(now, _)| now == start);
+        response.filter(|_| is_same).ok_or(io::ErrorKind::ConnectionReset.into())
+    }
+
+    fn find(&self, to: &str) -> io::Result<(u64, Node)> {
+        let network = self.network.upgrade().ok_or(io::ErrorKind::NetworkDown)?;
+        let network = network.lock().unwrap();
+        network.nodes.get(self.address).filter(|it| it.0 == self.start).ok_or(io::ErrorKind::NetworkDown)?;
+        if network.isolated.contains(self.address) || network.isolated.contains(to) {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        network.nodes.get(to).cloned().ok_or(io::ErrorKind::ConnectionRefused.into())
+    }
+}
