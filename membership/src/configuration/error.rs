@@ -41,8 +41,8 @@ pub enum ChangeError {
     /// This node isn't a member.
     #[error("node {0} is not a member")]
     NotAMember(NodeId),
-    /// A node has or had this id.
-    #[error("node id {id} was used before; {next} and all higher ids are free")]
+    /// Ids must increase, and a node has or had this id or a higher one. Join with `next` or a higher id.
+    #[error("node id {id} is too low, because ids must increase with each new member; use {next} or higher")]
     IdTaken {
         /// The requested id.
         id: NodeId,

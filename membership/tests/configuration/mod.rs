@@ -187,3 +187,9 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_error_for_a_skipped_id_states_the_rule_and_a_usable_id() {
+    let text = ChangeError::IdTaken { id: node(2), next: node(4) }.to_string();
+    assert!(text.contains("ids must increase") && text.contains("use 4"), "{text}");
+}
