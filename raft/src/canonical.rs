@@ -72,6 +72,8 @@ where
         self.questions = Questions::with_new_seed();
         self.reported = (Raft::role(self), Raft::term(self), self.leader);
         self.replica.reported_members = self.replica.latest_configuration();
+        // This only decides what a caller hears.
+        self.replica.handed_over = None;
         self.replica.writes.renumber();
         if let State::Leader(leader) = &mut self.state {
             leader.normalize();

@@ -23,7 +23,7 @@ impl<H: ConfigurationHistory> Raft<H> {
             return Ok(());
         }
         self.leader = None;
-        if !self.replica.history.may_campaign(self.config.id) {
+        if !self.replica.may_campaign(self.config.id) {
             return Ok(());
         }
         if !self.config.pre_vote {
@@ -44,7 +44,7 @@ impl<H: ConfigurationHistory> Raft<H> {
             return;
         }
         self.leader = None;
-        if self.replica.history.may_campaign(self.config.id) {
+        if self.replica.may_campaign(self.config.id) {
             let at = self.failover.start(self.now, self.leader_heard_at, &self.config);
             self.election_deadline = at.or(self.election_deadline);
         }

@@ -22,7 +22,7 @@ impl<H: ConfigurationHistory> Raft<H> {
             Err(refusal) => effects.report(Some(tag), News::Refused(refusal)),
             Ok(next) => {
                 if let State::Leader(leader) = &mut self.state {
-                    leader.change = Some(tag);
+                    leader.change = Some((tag, self.replica.log.last().index.next()));
                 }
                 self.append_configuration(next, effects);
             }
@@ -87,7 +87,7 @@ impl<H: ConfigurationHistory> Raft<H> {
             let is_committed =
                 self.replica.latest_configuration().is_none_or(|at| at.index <= self.replica.commit);
             if let State::Leader(leader) = &mut self.state {
-                if let Some(tag) = leader.change.take_if(|_| is_committed) {
+                if let Some((tag, _)) = leader.change.take_if(|_| is_committed) {
                     effects.report(Some(tag), News::Changed);
                 }
             }

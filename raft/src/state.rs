@@ -98,8 +98,8 @@ pub(crate) struct Leader {
     pub(crate) transfer: Option<Transfer>,
     /// Whether another node may have been asked to start an election. It doesn't wait for this leader's lease.
     pub(crate) gave_up_lease: bool,
-    /// The request whose change isn't committed yet.
-    pub(crate) change: Option<Tag>,
+    /// The request whose change isn't committed yet, and the index of its first entry.
+    pub(crate) change: Option<(Tag, LogIndex)>,
 }
 
 /// Who waits for a read.
@@ -293,6 +293,9 @@ impl<H: ConfigurationHistory> Raft<H> {
         }
         if let State::Leader(led) = &mut self.state {
             self.leader = None;
+            if let Some(change) = led.change.take() {
+                self.replica.hand_over_change(change, self.now, &self.config, effects);
+            }
             led.end(leader, effects);
         }
         if !matches!(self.state, State::Follower) {
@@ -327,6 +330,7 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for Raft<H> {
 
     fn is_idle(&self) -> bool {
         match &self.state {
+            _ if self.replica.handed_over.is_some() => false,
             State::Leader(led) => led.reads.is_empty() && led.transfer.is_none() && led.change.is_none(),
             _ => self.asked.is_empty(),
         }
@@ -384,7 +388,7 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for Raft<H> {
 }
 
 impl Leader {
-    /// Answers everybody who waits for this leader.
+    /// Answers the reads and the transfer that wait for this leader.
     fn end<M, C, R>(&mut self, successor: Option<NodeId>, effects: &mut Effects<M, News<C, R>>) {
         let reason = Refusal::NotLeader { leader: successor };
         let own = self.reads.drain(..).filter_map(|reader| match reader {
@@ -392,7 +396,7 @@ impl Leader {
             // A follower asks the next leader.
             Asker::Follower { .. } => None,
         });
-        effects.events.extend(own.chain(self.change.take()).map(|tag| Event::Refused { tag, reason }));
+        effects.events.extend(own.map(|tag| Event::Refused { tag, reason }));
         if let Some(tag) = self.transfer.take().and_then(|transfer| transfer.tag) {
             effects.report(Some(tag), News::Transferred);
         }

@@ -129,14 +129,27 @@ impl<H: ConfigurationHistory> Raft<H> {
     #[cold]
     fn start(&mut self) {
         self.reset_election_deadline(self.now);
-        if self.is_quorum_with_self(NodeSet::EMPTY) {
-            // Nobody else could lead, so there is no reason to wait.
-            self.election_deadline = Some(self.now);
-        }
+        self.skip_timeout_if_alone();
         // Before the restart, a leader may have relied on this node.
         if self.config.lease_drift_ppm.is_some() && self.term() > Term::ZERO {
             self.leader_heard_at = Some(self.now);
         }
+    }
+
+    fn skip_timeout_if_alone(&mut self) {
+        if !self.replica.awaits_members() && self.is_quorum_with_self(NodeSet::EMPTY) {
+            // Nobody else could lead, so there is no reason to wait.
+            self.election_deadline = Some(self.now);
+        }
+    }
+
+    /// The snapshot has brought the members that a restarted node was waiting for.
+    fn on_members_known(&mut self, effects: &mut EffectsOf<H>) -> Result<(), Fatal> {
+        if core::mem::take(&mut self.replica.owes_campaign) {
+            return self.campaign(effects);
+        }
+        self.skip_timeout_if_alone();
+        Ok(())
     }
 
     #[inline(never)]
@@ -146,8 +159,14 @@ impl<H: ConfigurationHistory> Raft<H> {
         effects: &mut EffectsOf<H>,
     ) -> Result<(), Fatal> {
         match input {
-            Input::Wake => self.on_wake(effects)?,
-            Input::Message { from, message, bytes, .. } => self.on_message(from, message, bytes, effects)?,
+            Input::Wake => {
+                self.on_wake(effects)?;
+                self.replica.answer_change(self.now, effects);
+            }
+            Input::Message { from, message, bytes, .. } => {
+                self.on_message(from, message, bytes, effects)?;
+                self.replica.answer_change(self.now, effects);
+            }
             Input::Persisted(receipt) => self.on_persisted(receipt, effects)?,
             Input::Propose { tag, count, bytes } => {
                 if self.on_propose(tag, count, bytes, effects) {
@@ -156,12 +175,21 @@ impl<H: ConfigurationHistory> Raft<H> {
             }
             Input::Read { tag } => self.on_read(tag, effects),
             Input::Command { command: Command::Campaign, .. } if self.role() == Role::Leader => {}
+            Input::Command { command: Command::Campaign, .. } if self.replica.awaits_members() => {
+                self.replica.owes_campaign = true;
+            }
             Input::Command { command: Command::Campaign, .. } => self.campaign(effects)?,
             Input::Command { tag, command: Command::Transfer(to) } => self.on_transfer(tag, to, effects),
             Input::Command { tag, command: Command::Change(request) } => {
                 self.on_change(tag, &request, effects);
             }
-            Input::Snapshot { snapshot, stored } => self.on_snapshot_stored(snapshot, stored, effects)?,
+            Input::Snapshot { snapshot, stored } => {
+                let awaited_members = self.replica.awaits_members();
+                self.on_snapshot_stored(snapshot, stored, effects)?;
+                if awaited_members && !self.replica.awaits_members() {
+                    self.on_members_known(effects)?;
+                }
+            }
         }
         Ok(())
     }

@@ -60,7 +60,9 @@ impl<H: ConfigurationHistory> Raft<H> {
         let State::Leader(leader) = &mut self.state else { return };
         let Some(late) = leader.transfer.take_if(|transfer| transfer.until <= now) else { return };
         if let Some(tag) = late.tag {
-            effects.events.push(Event::Refused { tag, reason: Refusal::Busy });
+            // A request that was sent may still arrive.
+            let reason = if late.is_asked { Refusal::Unknown } else { Refusal::Busy };
+            effects.events.push(Event::Refused { tag, reason });
         }
         if !self.replica.history.may_campaign(self.config.id) {
             self.become_follower(self.term(), None, effects);
@@ -69,7 +71,7 @@ impl<H: ConfigurationHistory> Raft<H> {
 
     /// The leader asks this node to replace it.
     pub(crate) fn on_timeout_now(&mut self, effects: &mut EffectsOf<H>) -> Result<(), Fatal> {
-        if self.role() == Role::Leader || !self.replica.history.may_campaign(self.config.id) {
+        if self.role() == Role::Leader || !self.replica.may_campaign(self.config.id) {
             return Ok(());
         }
         self.become_candidate(true, effects)

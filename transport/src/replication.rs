@@ -52,6 +52,7 @@ pub enum Command<R = Infallible> {
     /// the leader accepts no commands, for one election timeout at most.
     Transfer(Option<NodeId>),
     /// Change the members. The answer is [`News::Changed`] or [`News::Refused`].
+    /// A leader that steps down and can't learn the outcome refuses with `Refusal::Unknown`.
     Change(R),
 }
 

@@ -28,7 +28,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             self.disks.election_timed_out();
         }
         self.step_down(None, effects);
-        if !self.replica.history.may_campaign(self.config.id) {
+        if !self.replica.may_campaign(self.config.id) {
             return Ok(());
         }
         if !self.config.pre_vote {
@@ -52,7 +52,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             return;
         }
         self.leader = None;
-        if self.replica.history.may_campaign(self.config.id) {
+        if self.replica.may_campaign(self.config.id) {
             self.deadline = self.failover.start(self.now, self.heard_at, &self.config).or(self.deadline);
         }
     }
@@ -77,7 +77,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         let time = self.config.election_timeout.saturating_mul(HEAD_START);
         is_far_ahead
             && self.config.auto_campaign
-            && self.replica.history.may_campaign(self.config.id)
+            && self.replica.may_campaign(self.config.id)
             && self.heard_at.is_some_and(|heard_at| self.now < heard_at.plus(time))
     }
 
@@ -186,7 +186,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
                     self.adopt_from(source, effects);
                 }
             }
-            _ if self.replica.history.may_campaign(self.config.id) => self.lead(effects),
+            _ if self.replica.may_campaign(self.config.id) => self.lead(effects),
             _ => {
                 // According to the adopted log, this node must not lead. The node that sent the log can.
                 let source = preparing.source;

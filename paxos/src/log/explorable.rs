@@ -52,6 +52,8 @@ where
         self.rng = Rng::new(0);
         self.questions = Questions::with_new_seed();
         self.reported = (ReplicatedLog::role(self), self.promised, self.leader);
+        // This only decides what a caller hears.
+        self.replica.handed_over = None;
         self.replica.writes.renumber();
         match &mut self.state {
             State::Leading(leader) => {

@@ -22,7 +22,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             Err(refusal) => effects.report(Some(tag), News::Refused(refusal)),
             Ok(next) => {
                 if let State::Leading(leader) = &mut self.state {
-                    leader.change = Some(tag);
+                    leader.change = Some((tag, self.replica.log.last().index.next()));
                 }
                 self.append_configuration(next, effects);
             }
@@ -75,7 +75,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             return;
         }
         if next.is_none() && is_decided {
-            if let Some(tag) = leader.change.take() {
+            if let Some((tag, _)) = leader.change.take() {
                 effects.report(Some(tag), News::Changed);
             }
         }
@@ -140,7 +140,8 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         let now = self.now;
         let State::Leading(leader) = &mut self.state else { return };
         let Some((tag, _)) = leader.transfer.take_if(|(_, until)| *until <= now) else { return };
-        effects.events.extend(tag.map(|tag| Event::Refused { tag, reason: Refusal::Busy }));
+        // The request may still arrive.
+        effects.events.extend(tag.map(|tag| Event::Refused { tag, reason: Refusal::Unknown }));
         if !self.replica.history.may_campaign(self.config.id) {
             self.step_down(None, effects);
         }

@@ -98,6 +98,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         let answered = self.slots_of(round.answered.iter());
         let is_ready = self.replica.commit >= round.newest.index
             && round.leads.is_none_or(|ballot| ballot == self.promised)
+            && !self.replica.awaits_members()
             && self.is_quorum_with_self(phase, answered);
         if is_ready || self.now >= round.until {
             let Some(ReadRound { tags, newest, .. }) = self.reads.round.take() else { return };

@@ -3,7 +3,7 @@
 use synod_transport::ids::{LogIndex, NodeId};
 use synod_transport::machine::Fatal;
 use synod_transport::quorum::ConfigurationHistory;
-use synod_transport::replication::replica::Received;
+use synod_transport::replication::replica::{Received, check_term};
 use synod_transport::store::SnapshotMeta;
 use synod_transport::store::snapshot::Chunk;
 
@@ -21,8 +21,11 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         let is_sent = if stored < snapshot.len {
             self.replica.part_stored(&snapshot, stored)
         } else {
-            // A poll counts answers by slot, and the snapshot may bring other members.
-            if self.replica.is_replaced_by(&snapshot) && matches!(self.state, State::Polling { .. }) {
+            check_term(&snapshot, self.promised.into())?;
+            // A poll and a leader count answers by slot, and the snapshot may bring other members.
+            let counts_slots =
+                matches!(self.state, State::Polling { .. }) || matches!(self.state, State::Leading(_));
+            if self.replica.is_replaced_by(&snapshot) && counts_slots {
                 self.step_down(None, effects);
             }
             self.replica.snapshot_stored(snapshot, &self.config, effects)?

@@ -121,8 +121,8 @@ pub(super) struct Leader {
     pub(super) successor: Option<NodeId>,
     /// Whether another node may have been asked to take over. That node doesn't wait for this leader's lease.
     pub(super) gave_up_lease: bool,
-    /// The request for a membership change that isn't decided yet.
-    pub(super) change: Option<Tag>,
+    /// The request for a membership change that isn't decided yet, and the index of its first entry.
+    pub(super) change: Option<(Tag, LogIndex)>,
 }
 
 /// Reads that wait for an answer.
@@ -252,8 +252,9 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     /// Stops leading or campaigning.
     pub(super) fn step_down(&mut self, leader: Option<NodeId>, effects: &mut EffectsOf<H>) {
         if let State::Leading(led) = &mut self.state {
-            let reason = Refusal::NotLeader { leader };
-            effects.events.extend(led.change.take().map(|tag| Event::Refused { tag, reason }));
+            if let Some(change) = led.change.take() {
+                self.replica.hand_over_change(change, self.now, &self.config, effects);
+            }
             if let Some((Some(tag), _)) = led.transfer {
                 effects.report(Some(tag), News::Transferred);
             }
@@ -286,8 +287,8 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for MultiPaxos<H> {
     }
 
     fn is_idle(&self) -> bool {
-        let is_changing =
-            matches!(&self.state, State::Leading(led) if led.transfer.is_some() || led.change.is_some());
+        let is_changing = self.replica.handed_over.is_some()
+            || matches!(&self.state, State::Leading(led) if led.transfer.is_some() || led.change.is_some());
         !is_changing && self.reads.round.is_none() && self.reads.waiting.is_empty()
     }
 

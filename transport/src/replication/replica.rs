@@ -8,32 +8,12 @@
 
 mod followers;
 mod log;
+mod members;
 mod questions;
 mod snapshots;
 
-use crate::ids::NodeId;
-use crate::quorum::{ConfigurationHistory, QuorumSystem, Situation};
-
 pub use followers::{Followers, Part};
 pub use log::{Merged, Replica};
+pub use members::next_leader;
 pub use questions::Questions;
-pub use snapshots::Received;
-
-/// The candidate with the next id after `own`, or else the lowest. If several nodes resign in turn, this
-/// rotation reaches every candidate.
-pub fn next_leader(own: NodeId, candidates: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
-    candidates.into_iter().filter(|id| *id != own).min_by_key(|id| (*id < own, *id))
-}
-
-impl<H: ConfigurationHistory> Replica<H> {
-    /// The live, caught-up voter to which a resigning leader transfers its leadership.
-    pub fn next_leader(&self, now: &Situation) -> Option<NodeId> {
-        let ready = now.live.and(now.caught_up).and(self.history.quorum().voters());
-        next_leader(now.leader, ready.slots().filter_map(|slot| self.history.members().id(slot)))
-    }
-
-    /// Whether this node has no vote in the latest configuration.
-    pub fn is_learner(&self, id: NodeId) -> bool {
-        self.history.members().slot(id).is_none_or(|slot| !self.history.quorum().voters().contains(slot))
-    }
-}
+pub use snapshots::{Received, check_term};

@@ -1,7 +1,7 @@
 //! Snapshots replace old entries, so that the log doesn't grow forever (section 7).
 
-use super::log::Replica;
-use crate::ids::{LogIndex, NodeId, Term};
+use super::log::{Replica, require};
+use crate::ids::{LogIndex, NodeId, Position, Term};
 use crate::machine::{Effects, Fatal};
 use crate::quorum::ConfigurationHistory;
 use crate::replication::{Config, MAX_INDEX, members_in};
@@ -91,6 +91,9 @@ impl<H: ConfigurationHistory> Replica<H> {
         effects: &mut Effects<M, N>,
     ) -> Result<bool, Fatal> {
         let at = snapshot.at;
+        if self.lacks_snapshot_members && at.index >= self.log.base().index {
+            self.adopt_members(&snapshot)?;
+        }
         if self.is_replaced_by(&snapshot) {
             self.install(&snapshot, effects)?;
         } else if at.index > self.log.base().index {
@@ -108,6 +111,24 @@ impl<H: ConfigurationHistory> Replica<H> {
         Ok(self.receiving.take_if(|(receiving, _)| receiving.at.index <= at.index).is_some())
     }
 
+    /// Replaces the caller's founders by the snapshot's configuration, unless the log still reaches back to it.
+    fn adopt_members(&mut self, snapshot: &SnapshotMeta) -> Result<(), Fatal> {
+        let (base, mut end) = (self.log.base().index, self.log.last().index);
+        self.lacks_snapshot_members = false;
+        let purged = stored_members::<H>(snapshot)?.filter(|(at, _)| at.index <= base);
+        let Some((at, first)) = purged else { return Ok(()) };
+        let mut later = Vec::new();
+        while let Some((at, configuration)) = self.history.at(end).filter(|(at, _)| at.index > base) {
+            later.push((at, configuration.clone()));
+            end = at.index.previous();
+        }
+        self.history.installed(at, first);
+        later.into_iter().rev().for_each(|(at, configuration)| self.history.appended(at, configuration));
+        // Ignore the result: a leader calls `committed` again when it continues a membership change.
+        let _ = self.history.committed(self.commit);
+        Ok(())
+    }
+
     /// Purges the log up to this index, except for the newest entries, which slow followers may still need.
     fn compact<M, N>(&mut self, through: LogIndex, config: &Config, effects: &mut Effects<M, N>) {
         let Some(through) = self.log.purgeable(through, config) else { return };
@@ -119,9 +140,7 @@ impl<H: ConfigurationHistory> Replica<H> {
     /// Replaces the whole log by a snapshot that includes more.
     fn install<M, N>(&mut self, snapshot: &SnapshotMeta, effects: &mut Effects<M, N>) -> Result<(), Fatal> {
         let at = snapshot.at;
-        let Ok(configuration) = members_in::<H>(snapshot) else {
-            return Err(Fatal("a stored snapshot contains a valid configuration"));
-        };
+        let configuration = stored_members::<H>(snapshot)?;
         self.write(effects).purge_through = Some(at);
         self.log.restart(at);
         self.commit = at.index;
@@ -135,4 +154,20 @@ impl<H: ConfigurationHistory> Replica<H> {
         let _ = self.history.committed(at.index);
         Ok(())
     }
+}
+
+/// Checks a whole snapshot against the node's term, which is durable before any part of a snapshot is.
+///
+/// # Errors
+/// If the snapshot has a later term, so that the node may have forgotten a vote.
+pub fn check_term(snapshot: &SnapshotMeta, term: Term) -> Result<(), Fatal> {
+    let rule = "a snapshot has no later term than the log store, so this log is an older copy or another \
+                node's; replace this node by a new member with empty stores";
+    require(snapshot.at.term <= term, rule)
+}
+
+fn stored_members<H: ConfigurationHistory>(
+    snapshot: &SnapshotMeta,
+) -> Result<Option<(Position, H::Configuration)>, Fatal> {
+    members_in::<H>(snapshot).map_err(|_| Fatal("a stored snapshot contains a valid configuration"))
 }
