@@ -7,3 +7,4 @@ mod machines;
 mod node;
 mod paper;
 mod registers;
+mod stacks;

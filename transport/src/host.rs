@@ -17,6 +17,8 @@
 mod cells;
 mod error;
 mod frames;
+#[doc(hidden)]
+pub mod internal;
 mod offered;
 mod outgoing;
 mod recording;
@@ -237,6 +239,7 @@ impl<M: Machine, S: LogStore> Host<M, S> {
     /// report nothing if the snapshot is empty, because zero bytes are all of it.
     ///
     /// After a restart, report the latest snapshot again, because the write that purged the log may not have survived.
+    /// The protocol may also need the members in that snapshot, and then doesn't campaign before.
     pub fn snapshot_stored(
         &mut self,
         now: Instant,

@@ -74,7 +74,7 @@ impl<M: Machine + 'static, S: LogStore, N: Transport + Inbound, V: Service> Driv
         options: Options,
         mailbox: Mailbox,
     ) -> Result<Self, NodeError> {
-        let (snapshots, applied) = Snapshots::open(snapshots, &mut service, &store.summary())?;
+        let (snapshots, applied) = Snapshots::open(snapshots, &mut service, &store.summary(), &machine)?;
         check_service(&service)?;
         let status = Status::new(applied, snapshots.index());
         Ok(Self {

@@ -102,7 +102,10 @@ pub enum NodeError {
         purged: LogIndex,
     },
     /// The service has applied more than the log contains. The log was lost or belongs to another node.
-    #[error("the service has applied entries up to {applied:?}, but the log ends at {log:?}")]
+    #[error(
+        "the service has applied entries up to {applied:?}, but the log ends at {log:?}; start the node with \
+         its own log, or replace it by a new member with empty stores"
+    )]
     LogBehind {
         /// The last applied entry.
         applied: LogIndex,
@@ -118,6 +121,12 @@ pub enum NodeError {
     /// The system couldn't start the node's thread.
     #[error("the node's thread could not be started: {0}")]
     NoThread(io::ErrorKind),
+    /// The members can change, and the snapshot that had them is missing or was replaced by an older one.
+    #[error(
+        "the members are unknown, because the log was purged for a snapshot that is missing; start the node \
+         with its own snapshot store, or replace it by a new member with empty stores"
+    )]
+    MembersUnknown,
 }
 
 /// Why a connection of [`PlaintextTcp`](crate::PlaintextTcp) wasn't established or has ended. The dialling node tries again.

@@ -12,6 +12,7 @@ use synod_transport::ids::LogIndex;
 use synod_transport::log::Entry;
 use synod_transport::net::{Class, Frame, MemEndpoint, MemNetwork, Transport as _};
 use synod_transport::quorum::{Members, Static};
+use synod_transport::replication::Command;
 use synod_transport::service::{Service, Timing};
 use synod_transport::store::{LogStore, MemLogStore, MemSnapshotStore, StoreError};
 use synod_wal::{FileSnapshotStore, WalStore};
@@ -179,4 +180,17 @@ fn a_service_that_would_hang_is_refused_at_the_start() {
     let start = |service| builder(MemLogStore::new(), service).start(endpoint()).unwrap_err();
     assert_eq!(start(Claims(0, true)), NodeError::UsesTime);
     assert_eq!(start(Claims(5, false)), NodeError::LogBehind { applied: 5.into(), log: LogIndex::ZERO });
+}
+
+#[test]
+fn protocol_commands_are_bounded_and_end_with_their_node() {
+    let builder = builder(MemLogStore::new(), Set::default());
+    let control = builder.control();
+    let transfer = |timeout| control.clone().command(Command::Transfer(None), timeout).unwrap_err();
+    (0..64).for_each(|_| assert_eq!(transfer(Duration::ZERO), CallError::Unknown));
+    assert_eq!(transfer(LONG), CallError::Busy);
+    let node = leading(builder, Options::default());
+    assert_eq!(transfer(LONG), CallError::Unsupported, "there is no other voter");
+    node.stop().unwrap();
+    assert_eq!(transfer(LONG), CallError::Stopped);
 }

@@ -27,13 +27,14 @@ use core::task::{Context, Poll};
 use core::time::Duration;
 
 use bytes::Bytes;
+use synod_transport::host::internal::{Mismatch, check_stores};
 use synod_transport::host::{Host, HostError};
 use synod_transport::ids::{NodeId, Position, Tag, Term};
 use synod_transport::log::Entry;
 use synod_transport::machine::{Event, Machine, Refusal, Role};
 use synod_transport::net::{Inbound, Received, Transport};
 use synod_transport::service::Service;
-use synod_transport::store::{LogStore, SnapshotStore};
+use synod_transport::store::{LogStore, SnapshotMeta, SnapshotStore, StoreError};
 use synod_transport::time::Instant;
 
 use crate::background::Background;
@@ -47,7 +48,7 @@ use crate::stall::{Stall, Watchdog};
 use crate::stamps::Stamps;
 use crate::status::Counters;
 use crate::timer::Timer;
-use crate::transfers::{Transfers, check_end, check_log, last_applied};
+use crate::transfers::{Transfers, last_applied};
 use crate::turn::Turn;
 use crate::waiting::{Proposals, Reads};
 use crate::workers::Workers;
@@ -250,7 +251,8 @@ where
     }
 
     async fn run_rounds(&mut self) -> Result<(), NodeError> {
-        self.check_start()?;
+        let snapshot = self.snapshots.newest().await?;
+        self.check_start(snapshot.as_ref())?;
         let mut timer = Timer::new();
         if let Some(turn) = self.service.here() {
             self.stamps.observe(&turn.service, turn.applied.index, &|| timer.now());
@@ -268,19 +270,29 @@ where
         }
     }
 
-    /// Checks that the service continues where the host does.
-    fn check_start(&mut self) -> Result<(), NodeError> {
+    /// Checks that the service continues where the host does, and that the stores belong together.
+    fn check_start(&mut self, snapshot: Option<&SnapshotMeta>) -> Result<(), NodeError> {
         let host = self.host.applied();
         if let Some(service) = self.service.here().map(|turn| turn.service.applied()).filter(|it| *it != host)
         {
             return Err(NodeError::Applied { service, host });
         }
-        if self.snapshots.behind {
-            self.snapshots.beyond_log = check_end(&self.host, host).is_err().then_some(self.applied);
-            return Ok(());
-        }
-        check_log(&self.host, host)?;
-        check_end(&self.host, host)
+        let (machine, log) = (self.host.machine(), self.host.store().summary());
+        self.snapshots.beyond_log = (host > log.last().index).then_some(self.applied);
+        // A node may join with a copy of the state. It gets no vote before its log has caught up.
+        let may_be_ahead = self.snapshots.behind && machine.is_learner();
+        check_stores(machine, &log, snapshot, host, may_be_ahead).map_err(|mismatch| match mismatch {
+            Mismatch::LogBehind(applied) => NodeError::LogBehind { applied, log: log.last().index },
+            Mismatch::SnapshotMissing(applied) => {
+                // Released programs match this error, which has no room for advice.
+                tracing::error!(
+                    "the log was purged for a snapshot that is missing; start the node with its own snapshot \
+                     store, or replace it by a new member with empty stores"
+                );
+                HostError::from(StoreError::Missing { first: applied.next(), last: log.base.index }).into()
+            }
+            Mismatch::MembersUnknown => NodeError::MembersUnknown,
+        })
     }
 
     /// Handles everything that is ready. If nothing is, this is pending, and every source will wake the task.

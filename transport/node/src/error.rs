@@ -149,7 +149,10 @@ pub enum NodeError {
     },
     /// The service or the latest snapshot has applied more than the log contains, and the protocol can't continue from there. The
     /// log was lost or belongs to another node. New entries would never be applied.
-    #[error("the service has applied entries up to {applied:?}, but the log ends at {log:?}")]
+    #[error(
+        "the service has applied entries up to {applied:?}, but the log ends at {log:?}; start the node with \
+         its own log, or replace it by a new member with empty stores"
+    )]
     LogBehind {
         /// The last applied entry.
         applied: LogIndex,
@@ -172,6 +175,12 @@ pub enum NodeError {
     /// The tokio runtime was shut down while the node was running. Nothing is wrong with the node.
     #[error("the runtime is shutting down")]
     RuntimeShutdown,
+    /// The members can change, and the snapshot that had them is missing or was replaced by an older one.
+    #[error(
+        "the members are unknown, because the log was purged for a snapshot that is missing; start the node \
+         with its own snapshot store, or replace it by a new member with empty stores"
+    )]
+    MembersUnknown,
 }
 
 /// The cause of an error. A service reports its own failures as [`StoreError::Fatal`], whose text would blame the disk, so that text is left out.

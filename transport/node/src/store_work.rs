@@ -21,6 +21,8 @@ pub(crate) struct StoreWork {
 }
 
 pub(crate) enum Job {
+    /// Looks up the latest snapshot.
+    Newest,
     /// Reads a part of the latest snapshot, with at most this many bytes.
     Read(Chunk, usize),
     /// Stores a part of a received snapshot.
@@ -32,6 +34,7 @@ pub(crate) enum Job {
 }
 
 pub(crate) enum Outcome {
+    Newest(Option<SnapshotMeta>),
     /// The part, unless the latest snapshot is a different one.
     Read(Option<Bytes>),
     /// How many bytes of the snapshot are stored.
@@ -43,6 +46,7 @@ impl Work for StoreWork {
     fn run(&mut self) -> Result<(), NodeError> {
         let Some((store, job)) = self.store.as_mut().zip(self.job.take()) else { return Ok(()) };
         self.outcome = Some(match job {
+            Job::Newest => Outcome::Newest(store.newest().map_err(NodeError::Snapshots)?),
             Job::Read(chunk, max_bytes) => {
                 let is_newest = unless_fatal(store.newest())?.flatten().as_ref() == Some(&chunk.snapshot);
                 let read = is_newest.then(|| unless_fatal(store.read_chunk(chunk.offset, max_bytes)));

@@ -22,7 +22,7 @@ use synod_transport::store::{LogStore, StoreError};
 use synod_transport::time::Instant;
 use synod_transport::wire::Writer;
 
-use crate::background::Background;
+use crate::background::{Background, Work as _};
 use crate::chunk_sizes::ChunkSizes;
 use crate::early_chunks::EarlyChunks;
 use crate::error::{NodeError, SnapshotError};
@@ -97,6 +97,25 @@ impl<T: Message> Transfers<T> {
     pub(crate) fn work_on(&mut self, workers: &Workers) {
         if let Some(work) = &mut self.work {
             work.workers = Some(workers.clone());
+        }
+    }
+
+    /// The store's latest snapshot at the start.
+    pub(crate) async fn newest(&mut self) -> Result<Option<SnapshotMeta>, NodeError> {
+        let Some(work) = &mut self.work else { return Ok(None) };
+        let is_pooled = work.workers.is_some();
+        let Some(idle) = work.here() else { return Ok(None) };
+        idle.job = Some(Job::Newest);
+        // In a pool, the job would queue behind the restores of other drivers.
+        if is_pooled {
+            idle.run()?;
+        } else {
+            work.start();
+            work.finish().await?;
+        }
+        match work.here().and_then(|work| work.outcome.take()) {
+            Some(Outcome::Newest(snapshot)) => Ok(snapshot),
+            _ => Ok(None),
         }
     }
 
@@ -195,7 +214,7 @@ impl<T: Message> Transfers<T> {
                     self.reports.extend(saved.iter().map(|snapshot| (snapshot.clone(), snapshot.len)));
                     self.answer(saved);
                 }
-                None => {}
+                Some(Outcome::Newest(_)) | None => {}
             }
         }
         while host.has_room() {
@@ -374,10 +393,7 @@ pub(crate) fn check_log<M: Machine, S: LogStore>(
 }
 
 /// Checks that the log reaches at least as far as the service.
-pub(crate) fn check_end<M: Machine, S: LogStore>(
-    host: &Host<M, S>,
-    applied: LogIndex,
-) -> Result<(), NodeError> {
+fn check_end<M: Machine, S: LogStore>(host: &Host<M, S>, applied: LogIndex) -> Result<(), NodeError> {
     let log = host.store().summary().last().index;
     if log < applied { Err(NodeError::LogBehind { applied, log }) } else { Ok(()) }
 }

@@ -11,7 +11,9 @@ use crate::common::{
     yield_often,
 };
 use bytes::Bytes;
+use synod_membership::configuration::{History, Member, StoreId};
 use synod_node::{Consistency, Control, Handle, NodeError, Options, Service, SnapshotError};
+use synod_raft::{Config, Raft};
 use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, Position, WriteId};
 use synod_transport::log::{Entry, EntryKind};
@@ -183,7 +185,7 @@ async fn a_counter_counts_on_during_its_snapshot_and_after_its_restoration() {
 async fn a_damaged_snapshot_stops_the_node_when_it_starts() {
     let mut snapshots = Shared::with(Position::new(1, 5), &[7; 8]);
     snapshots.1 = true;
-    let (_handle, _, run, open) = count(0, log(None, vec![]), snapshots);
+    let (_handle, _, run, open) = count(0, log(Some(Position::new(1, 5)), vec![]), snapshots);
     drop(open);
     let damaged = StoreError::Fatal("the latest snapshot is damaged".to_owned());
     assert_eq!(promptly(run).await.unwrap(), Err(NodeError::Snapshots(damaged)));
@@ -199,9 +201,14 @@ async fn a_service_that_keeps_its_own_state_continues_after_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_service_that_is_ahead_of_its_log_takes_no_snapshot() {
-    let (handle, _, _run, open) = count(3, log(None, vec![]), Shared::new());
-    drop(open);
+async fn a_learner_whose_service_is_ahead_of_its_log_runs_but_takes_no_snapshot() {
+    let (applied, gate) = (LogIndex::new(3), Arc::new(Mutex::new(mpsc::channel().1)));
+    let member = Member::learner(StoreId(1), ([127, 0, 0, 1], 1).into());
+    let joining = Raft::new(Config::new(1.into()), History::joining(1.into(), member), &Default::default());
+    let host = Host::new(joining.unwrap(), Disk::default(), applied);
+    let service = Counter { applied, count: 0, restored: None, gate };
+    let (handle, driver) = synod_node::start(host, Hub::default().join(1), service, Options::default());
+    tokio::spawn(driver.with_snapshots(Shared::new()).run());
     let refused = StoreError::Misuse("the log hasn't caught up with the state yet");
     assert_eq!(promptly(handle.snapshot()).await, Err(SnapshotError::Failed(refused)));
 }

@@ -118,7 +118,7 @@ async fn a_restore_occupies_the_snapshot_pool_and_delays_no_driver_without_a_sna
         }
     }
     let (services, snapshots, mut store) = (Workers::new(1), Workers::new(1), MemSnapshotStore::new(10));
-    let snapshot = SnapshotMeta { at: Position::new(1, 1), ..SnapshotMeta::default() };
+    let snapshot = SnapshotMeta { at: Position::new(0, 1), ..SnapshotMeta::default() };
     synod_node::saving::save(&mut store, snapshot, Box::new(|out| out.write_all(b"state"))).unwrap();
     let ((_release, released), (begin, mut begun)) = (channel(), unbounded_channel());
     let (_handle, slow) = create(Idle(None), &Disk::default(), Slow(begin, released), Options::default());

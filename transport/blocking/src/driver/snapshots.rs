@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use synod_transport::host::internal::{Mismatch, check_stores};
 use synod_transport::host::saving::{restore, save};
 use synod_transport::host::{Host, encode_chunk};
 use synod_transport::ids::{LogIndex, NodeId, Position};
@@ -49,19 +50,21 @@ impl Snapshots {
         store: Option<Box<dyn SnapshotStore + Send>>,
         service: &mut impl Service,
         log: &LogSummary,
+        machine: &impl Machine,
     ) -> Result<(Self, LogIndex), NodeError> {
         let own = service.applied();
+        let found = store.as_deref().map_or(Ok(None), SnapshotStore::newest).map_err(NodeError::Snapshots)?;
+        check_stores(machine, log, found.as_ref(), own, false).map_err(|mismatch| match mismatch {
+            Mismatch::LogBehind(applied) => NodeError::LogBehind { applied, log: log.last().index },
+            Mismatch::SnapshotMissing(applied) => {
+                NodeError::SnapshotMissing { applied, purged: log.base.index }
+            }
+            Mismatch::MembersUnknown => NodeError::MembersUnknown,
+        })?;
         let newest = store.as_deref().map_or(Ok(None), |store| restore(service, own, store));
         let newest = newest.map_err(NodeError::Snapshots)?;
         let snapshots = Self { store, is_unreported: newest.is_some(), newest, ..Self::default() };
-        let (applied, purged) = (own.max(snapshots.index()), log.base.index);
-        if applied < purged {
-            return Err(NodeError::SnapshotMissing { applied, purged });
-        }
-        // Check the log only if the service is ahead of the snapshot. A log may end before a received snapshot until the machine hears of it.
-        if own > snapshots.index() {
-            check_end(own, log)?;
-        }
+        let applied = own.max(snapshots.index());
         Ok((snapshots, applied))
     }
 

@@ -116,7 +116,8 @@ where
         if self.stall.as_deref().and_then(Stall::awaited).is_some() {
             return Ok(false);
         }
-        turn.freeze = core::mem::take(&mut self.snapshots.freeze);
+        // A new snapshot gets its members from the machine, which may have to learn them from the last one.
+        turn.freeze = self.snapshots.is_reported() && core::mem::take(&mut self.snapshots.freeze);
         turn.has_callers = self.proposals.in_flight() > 0;
         if let Some(stall) = &mut self.stall {
             if stall.unapplied.unrestored.is_some() {

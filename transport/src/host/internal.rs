@@ -1,0 +1,45 @@
+//! What our drivers check before a machine's first step. This may change in any release.
+
+use crate::ids::{LogIndex, Position, Term};
+use crate::machine::Machine;
+use crate::store::{LogSummary, SnapshotMeta};
+
+/// Why a node's log, snapshot and state don't belong together.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Mismatch {
+    /// The state or the snapshot ends at this index, and the log that led there is lost.
+    LogBehind(LogIndex),
+    /// The state and the snapshot end at this index, before the log begins.
+    SnapshotMissing(LogIndex),
+    /// The state is complete, but only a lost snapshot had the members.
+    MembersUnknown,
+}
+
+/// Compares the stores. `state` is the last entry that the service has kept by itself.
+///
+/// # Errors
+/// If no crash can have left the stores like that. A state that is ahead is accepted if it `may_be_ahead`.
+pub fn check_stores(
+    machine: &impl Machine,
+    log: &LogSummary,
+    snapshot: Option<&SnapshotMeta>,
+    state: LogIndex,
+    may_be_ahead: bool,
+) -> Result<(), Mismatch> {
+    let saved = snapshot.map_or(Position::ZERO, |it| it.at);
+    let applied = state.max(saved.index);
+    // A crash can leave the log behind a received snapshot, but the snapshot's term was stored before.
+    let is_lost = saved.term > Term::ZERO && *log == LogSummary::default();
+    if is_lost || !may_be_ahead && state > saved.index.max(log.last().index) {
+        return Err(Mismatch::LogBehind(applied));
+    }
+    if applied < log.base.index {
+        return Err(Mismatch::SnapshotMissing(applied));
+    }
+    // The entries between an older snapshot and the log may have changed the members.
+    let needs_snapshot = || match machine.configuration_at(applied) {
+        Some((at, _)) => at.index <= saved.index,
+        None => machine.is_learner() || !log.configurations.is_empty(),
+    };
+    if saved.index < log.base.index && needs_snapshot() { Err(Mismatch::MembersUnknown) } else { Ok(()) }
+}
