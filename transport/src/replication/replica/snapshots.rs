@@ -111,7 +111,7 @@ impl<H: ConfigurationHistory> Replica<H> {
         Ok(self.receiving.take_if(|(receiving, _)| receiving.at.index <= at.index).is_some())
     }
 
-    /// Replaces the caller's founders by the snapshot's configuration, unless the log still reaches back to it.
+    /// Replaces the caller's founders by the snapshot's configuration, if its entry is purged.
     fn adopt_members(&mut self, snapshot: &SnapshotMeta) -> Result<(), Fatal> {
         let (base, mut end) = (self.log.base().index, self.log.last().index);
         self.lacks_snapshot_members = false;
