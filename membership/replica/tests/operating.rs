@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use synod_replica::{CallError, Start};
+use synod_raft::Raft;
+use synod_replica::{CallError, Options, Start};
 use synod_transport::store::snapshot::crc32c;
 use tokio::time::Instant;
 
 use crate::common::disk::Image;
-use crate::common::{ABC, World, assert_says, others, run, scenarios, with_both_protocols};
+use crate::common::node::Node;
+use crate::common::{ABC, World, assert_says, founders, others, run, scenarios, with_both_protocols};
 
 scenarios!(
     a_node_of_another_cluster_or_protocol_is_not_added,
@@ -163,6 +165,41 @@ fn a_stopping_leader_hands_over_and_releases_its_stores() {
         assert_eq!(world.try_write(others(leader)[0]).await, Ok(()));
         assert!(begun.elapsed() < Duration::from_millis(500), "in virtual time, no election timeout passes");
         assert_eq!(world.node(leader).failed().await, CallError::Stopped);
+    });
+}
+
+#[test]
+fn writes_wait_for_the_election_after_a_quick_restart_of_the_leader() {
+    with_both_protocols(false, async |world| {
+        world.bootstrap(&ABC).await;
+        let leader = world.leader(&ABC).await;
+        world.open(leader, Start::Join).await.unwrap();
+        let first = world.try_write(others(leader)[0]).await;
+        assert!(matches!(first, Ok(()) | Err(CallError::Unknown(_))), "{first:?}");
+        assert_eq!(world.try_write(others(leader)[0]).await, Ok(()));
+    });
+}
+
+/// This needs the service's own thread, and so real time.
+#[synod_slow::slow]
+#[test]
+fn a_hanging_leader_hands_over_once_another_voter_has_got_further() {
+    run(0, true, async |world| {
+        world.is_blocking = false;
+        for address in ABC {
+            world.open_with::<Raft<_>>(address, Options::new(address, founders(&ABC))).await.unwrap();
+        }
+        world.verify(&ABC).await;
+        let (leader, (release, released)) = (world.leader(&ABC).await, std::sync::mpsc::channel::<()>());
+        let Node::Tokio(replica) = world.node(leader) else { panic!("another driver") };
+        assert_says(replica.read(move |_| released.recv()).await, "the timeout");
+        world.until_problem(leader, "may hang").await;
+        assert_says(replica.read(|_| ()).await, "nothing was done");
+        assert_eq!(world.leader(&ABC).await, leader);
+        world.write(leader, 1).await;
+        world.leader(&others(leader)).await;
+        drop(release);
+        world.verify(&ABC).await;
     });
 }
 

@@ -98,8 +98,19 @@ impl Node {
         if to == own {
             return self.perform(call, timeout).await;
         }
+        if !self.state().peers.all.get(&to.id).is_some_and(|it| it.takes_calls) {
+            return Err(CallError::Unavailable(format!("the leader at {address:?} is silent")));
+        }
         let request = Request::Call { to, term, nonce: self.random(), call: call.clone() };
-        match self.exchange(&address, &request, timeout).await {
+        let outcome = self.forward(&address, &request, timeout).await;
+        if let Err(CallError::Unknown(_)) = outcome {
+            self.state().peers.set_takes_calls(to.id, false);
+        }
+        outcome
+    }
+
+    async fn forward(&self, address: &str, request: &Request, timeout: Duration) -> Result<Bytes, CallError> {
+        match self.exchange(address, request, timeout).await {
             Ok(Response::Outcome(outcome)) => outcome,
             Ok(Response::Presence(_)) => {
                 Err(CallError::Unavailable(format!("the leader has left {address:?}")))

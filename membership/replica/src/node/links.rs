@@ -89,7 +89,12 @@ impl Node {
         let (state, address) = (self.state(), self.options.address.clone());
         let is_listed = state.locate(state.identity.id).is_some_and(|(_, listed)| listed == address);
         let listed_at = if is_listed { state.peers.at } else { Position::ZERO };
-        Sender { identity: state.identity, address, listed_at }
+        Sender {
+            identity: state.identity,
+            address,
+            listed_at,
+            leads: state.leader() == Some(state.identity.id),
+        }
     }
 
     fn note(&self, id: NodeId, class: Class, answer: Result<Presence, String>) {

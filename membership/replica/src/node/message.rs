@@ -48,6 +48,7 @@ pub(super) struct Sender {
     pub(super) address: String,
     /// The sender's latest roster, or zero unless that has the sender at this address.
     pub(super) listed_at: Position,
+    pub(super) leads: bool,
 }
 
 /// What only the leader can do.
@@ -89,6 +90,7 @@ impl Request {
                 from.identity.encode(out);
                 encode_bytes(&from.address, out);
                 out.position(from.listed_at);
+                out.bool(from.leads);
                 to.encode(out);
                 out.u8(class.number());
                 frames.iter().for_each(|frame| encode_bytes(frame, out));
@@ -119,6 +121,7 @@ impl Request {
                     identity: Identity::decode(from)?,
                     address: address(from)?,
                     listed_at: from.position()?,
+                    leads: from.bool("the leadership")?,
                 },
                 to: Identity::decode(from)?,
                 class: from.u8().and_then(|it| Class::from_number(it).ok_or(undefined("the class", it)))?,

@@ -28,6 +28,9 @@ pub(super) struct Peer {
     pub(super) contact: Contact,
     /// The roster that has this contact.
     listed_at: Position,
+    /// Whether it led when it sent its last frames, and no forwarded call has got lost since. Otherwise calls
+    /// wait, because each would fail with an unknown outcome until this node's election timeout.
+    pub(super) takes_calls: bool,
     /// The outgoing frames of each class that has been used.
     pub(super) queues: BTreeMap<Class, Arc<Queue>>,
     /// The outcome of the last exchange in each class.
@@ -73,12 +76,16 @@ impl Peers {
         }
     }
 
+    pub(super) fn set_takes_calls(&mut self, id: NodeId, takes_calls: bool) {
+        self.all.entry(id).and_modify(|peer| peer.takes_calls = takes_calls);
+    }
+
     fn set(&mut self, id: NodeId, contact: Contact, listed_at: Position) {
         match self.all.get_mut(&id).filter(|it| it.contact == contact) {
             Some(peer) => peer.listed_at = listed_at,
             None => {
                 let (queues, answers) = Default::default();
-                self.all.insert(id, Peer { contact, listed_at, queues, answers });
+                self.all.insert(id, Peer { contact, listed_at, takes_calls: false, queues, answers });
             }
         }
     }

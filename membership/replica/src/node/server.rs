@@ -57,8 +57,9 @@ impl Node {
     }
 
     fn take_frames(&self, sender: Sender, class: Class, frames: Vec<Bytes>) -> Result<(), CallError> {
-        let from = sender.identity.id;
+        let (from, leads) = (sender.identity.id, sender.leads);
         self.state().peers.admit(sender).map_err(CallError::Refused)?;
+        self.state().peers.set_takes_calls(from, leads);
         let queue = self.inbox.get(usize::from(class.number()));
         match queue.is_some_and(|it| frames.into_iter().all(|bytes| it.push(Received { from, class, bytes })))
         {
