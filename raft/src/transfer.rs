@@ -60,9 +60,7 @@ impl<H: ConfigurationHistory> Raft<H> {
         let State::Leader(leader) = &mut self.state else { return };
         let Some(late) = leader.transfer.take_if(|transfer| transfer.until <= now) else { return };
         if let Some(tag) = late.tag {
-            // A request that was sent may still arrive.
-            let reason = if late.is_asked { Refusal::Unknown } else { Refusal::Busy };
-            effects.events.push(Event::Refused { tag, reason });
+            effects.events.push(Event::Refused { tag, reason: Refusal::Busy });
         }
         if !self.replica.history.may_campaign(self.config.id) {
             self.become_follower(self.term(), None, effects);

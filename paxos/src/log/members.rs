@@ -140,8 +140,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         let now = self.now;
         let State::Leading(leader) = &mut self.state else { return };
         let Some((tag, _)) = leader.transfer.take_if(|(_, until)| *until <= now) else { return };
-        // The request may still arrive.
-        effects.events.extend(tag.map(|tag| Event::Refused { tag, reason: Refusal::Unknown }));
+        effects.events.extend(tag.map(|tag| Event::Refused { tag, reason: Refusal::Busy }));
         if !self.replica.history.may_campaign(self.config.id) {
             self.step_down(None, effects);
         }

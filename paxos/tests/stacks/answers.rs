@@ -21,7 +21,7 @@ with_both_protocols!(
     a_former_leader_that_hears_nothing_more_gives_up,
     an_uncommitted_change_is_unknown_as_soon_as_the_leader_steps_down,
     a_change_that_commits_during_a_transfer_is_confirmed,
-    a_transfer_whose_request_may_still_arrive_is_unknown,
+    a_transfer_that_times_out_is_busy,
     a_leader_resigns_to_the_next_live_voter,
 );
 
@@ -60,12 +60,13 @@ fn a_change_that_commits_during_a_transfer_is_confirmed<L: Protocol>() {
     assert_eq!(answers(&cluster), [Ok(News::Changed)]);
 }
 
-fn a_transfer_whose_request_may_still_arrive_is_unknown<L: Protocol>() {
+/// Released programs retry on this answer. The leader can change at any time, so nobody relies on more.
+fn a_transfer_that_times_out_is_busy<L: Protocol>() {
     let mut cluster = led::<L>();
     cluster.down.insert(1);
     cluster.act(0, |host, now| host.command(now, TAG, Command::Transfer(Some(id(1))))).unwrap();
     cluster.run(Duration::from_secs(3)).unwrap();
-    assert_eq!(answers(&cluster), [Err(Refusal::Unknown)]);
+    assert_eq!(answers(&cluster), [Err(Refusal::Busy)]);
 }
 
 fn a_leader_resigns_to_the_next_live_voter<L: Protocol>() {

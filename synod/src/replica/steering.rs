@@ -161,7 +161,7 @@ impl Steering<'_> {
                 Err(OperationError::NotLeader { leader })
             }
             // Every operation can be repeated, so the caller asks the next leader.
-            Err(CommandError::Refused(Refusal::Unknown)) if !self.replica.leads() => {
+            Err(CommandError::Refused(Refusal::Unknown)) => {
                 Err(OperationError::NotLeader { leader: self.other_leader() })
             }
             Err(CommandError::Refused(_)) => Err(OperationError::Busy),
