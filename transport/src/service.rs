@@ -9,7 +9,7 @@ use std::io::{self, Read, Write};
 use bytes::Bytes;
 
 use crate::ids::LogIndex;
-use crate::log::{Entry, EntryKind};
+use crate::log::Entry;
 use crate::store::StoreError;
 
 /// A replicated application, such as a key-value store.
@@ -94,14 +94,6 @@ pub struct AwaitedVerdict {
     pub prefix: Bytes,
     /// The verdict that this replica proposes if it leads.
     pub own: Bytes,
-}
-
-impl AwaitedVerdict {
-    /// The first verdict among these entries.
-    pub fn find_in(&self, entries: &[Entry]) -> Option<Bytes> {
-        let is_verdict = |it: &&Entry| it.kind == EntryKind::Command && it.payload.starts_with(&self.prefix);
-        entries.iter().find(is_verdict).map(|it| it.payload.clone())
-    }
 }
 
 /// What a driver has to know about the timers of a service. It is for Synod's own crates, and may change in any release.

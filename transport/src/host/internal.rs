@@ -1,7 +1,11 @@
-//! What our drivers check before a machine's first step. This may change in any release.
+//! What only our drivers need. This may change in any release.
+
+use bytes::Bytes;
 
 use crate::ids::{LogIndex, Position, Term};
+use crate::log::{Entry, EntryKind};
 use crate::machine::Machine;
+use crate::service::AwaitedVerdict;
 use crate::store::{LogSummary, SnapshotMeta};
 
 /// Why a node's log, snapshot and state don't belong together.
@@ -15,7 +19,9 @@ pub enum Mismatch {
     MembersUnknown,
 }
 
-/// Compares the stores. `state` is the last entry that the service has kept by itself.
+/// Compares the stores before a machine's first step.
+///
+/// `state` is the last entry that the service has kept by itself.
 ///
 /// # Errors
 /// If no crash can have left the stores like that. A state that is ahead is accepted if it `may_be_ahead`.
@@ -42,4 +48,12 @@ pub fn check_stores(
         None => machine.is_learner() || !log.configurations.is_empty(),
     };
     if saved.index < log.base.index && needs_snapshot() { Err(Mismatch::MembersUnknown) } else { Ok(()) }
+}
+
+impl AwaitedVerdict {
+    /// The first verdict among these entries.
+    pub fn find_in(&self, entries: &[Entry]) -> Option<Bytes> {
+        let is_verdict = |it: &&Entry| it.kind == EntryKind::Command && it.payload.starts_with(&self.prefix);
+        entries.iter().find(is_verdict).map(|it| it.payload.clone())
+    }
 }
