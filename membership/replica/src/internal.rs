@@ -6,3 +6,6 @@ pub mod recovery;
 pub mod steps;
 pub mod stores;
 pub mod view;
+
+#[cfg(feature = "fuzzing")]
+pub use crate::node::fuzzing::reencode;

@@ -14,6 +14,8 @@
 mod calls;
 mod changes;
 mod enrolment;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 pub(crate) mod launch;
 pub(crate) mod links;
 mod message;

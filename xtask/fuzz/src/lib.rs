@@ -23,6 +23,7 @@ pub mod mux;
 pub mod paxos_machine;
 pub mod paxos_messages;
 pub mod registers;
+pub mod replica;
 pub mod rpc;
 pub mod service;
 mod tape;
@@ -83,6 +84,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "wal_shared", run: wal_shared::wal_shared, seeds: wal_shared::wal_shared_seeds },
     Target { name: "tcp_hello", run: tcp::tcp_hello, seeds: tcp::tcp_hello_seeds },
     Target { name: "tcp_frames", run: tcp::tcp_frames, seeds: tcp::tcp_frames_seeds },
+    Target { name: "replica_message", run: replica::replica_message, seeds: replica::replica_message_seeds },
     Target { name: "rpc_frame", run: rpc::rpc_frame, seeds: rpc::rpc_frame_seeds },
     Target { name: "rpc_greeting", run: rpc::rpc_greeting, seeds: rpc::rpc_greeting_seeds },
     Target { name: "backup_file", run: backup::backup_file, seeds: backup::backup_file_seeds },

@@ -234,7 +234,7 @@ pub(super) fn decode_members(reply: Bytes) -> Result<Vec<Member>, WireError> {
     })
 }
 
-fn seal(kind: u8, fields: impl FnOnce(&mut Writer)) -> Bytes {
+pub(super) fn seal(kind: u8, fields: impl FnOnce(&mut Writer)) -> Bytes {
     let mut out = Writer::default();
     out.u32(FORMAT);
     out.u8(kind);

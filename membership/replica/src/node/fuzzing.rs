@@ -1,0 +1,19 @@
+//! Direct access to the decoders.
+
+use bytes::Bytes;
+
+use super::message::{Request, Response, decode_members, encode_members, seal};
+
+/// Takes a request, a response or a list of members after its kind, without the format and the checksum.
+/// Returns the same encoding of what was decoded, or `None` if it is invalid.
+pub fn reencode(data: &[u8]) -> Option<Bytes> {
+    let (&kind, fields) = data.split_first()?;
+    if kind == u8::MAX {
+        let members = decode_members(Bytes::copy_from_slice(fields)).ok()?;
+        return Some([&[kind], &*encode_members(members.into_iter())].concat().into());
+    }
+    let message = seal(kind, |out| out.raw(fields));
+    let request = Request::decode(message.clone()).map(|it| it.encode());
+    let sealed = request.or_else(|_| Response::decode(message).map(|it| it.encode())).ok()?;
+    Some(sealed.slice(4..sealed.len() - 4))
+}
