@@ -6,4 +6,5 @@ mod common;
 mod log;
 mod opening;
 mod operating;
+mod reports;
 mod simulation;
