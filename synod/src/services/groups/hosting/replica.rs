@@ -84,6 +84,7 @@ impl Failure {
             }
             NodeError::Snapshots(StoreError::Damaged(_))
             | NodeError::LogBehind { .. }
+            | NodeError::MembersUnknown
             | NodeError::VerdictNotStored(_) => true,
             _ => false,
         };
