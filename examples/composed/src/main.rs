@@ -1,0 +1,71 @@
+//! Opens a replica from the parts, and serves its peers and clients on one port.
+
+mod api;
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use axum::{Router, extract::State, routing::post};
+use clap::Parser;
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use synod_composed::{log::SqliteLog, network, state::Kv};
+use synod_replica::{Options, Replica, Start, log::ThreadedLog};
+use synod_transport::ids::ClusterId;
+
+/// One node of a replicated key-value service. By default, a new node waits until a member adds it.
+#[derive(Parser)]
+struct Args {
+    /// The data directory.
+    data: PathBuf,
+    /// The host and port at which the others reach this node. It has no authentication.
+    #[arg(long, default_value = "127.0.0.1:7001")]
+    listen: String,
+    /// Create a cluster of these nodes, including this one.
+    #[arg(long, value_name = "URL,URL", value_delimiter = ',')]
+    bootstrap: Option<Vec<String>>,
+    /// Continue alone, because the cluster with this id has lost its majority for good.
+    #[arg(long, conflicts_with = "bootstrap", value_parser = |id: &str| u128::from_str_radix(id, 16))]
+    recover: Option<u128>,
+    /// Run Multi-Paxos instead of Raft.
+    #[arg(long)]
+    paxos: bool,
+    /// Take a snapshot after this many commands, and keep as many entries before it.
+    #[arg(long, default_value_t = 10_000)]
+    snapshot_after: u64,
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let args = Args::parse();
+    tracing_subscriber::fmt().init();
+    let listener = tokio::net::TcpListener::bind(&args.listen).await.context(args.listen.clone())?;
+
+    // This creates the data directory too.
+    let snapshots = synod_wal::FileSnapshotStore::open(args.data.join("snapshots"), 1 << 30)?;
+    let log = ThreadedLog::open(SqliteLog::open(&args.data.join("log.db"))?)?;
+    let state = Kv::open(&args.data.join("state.db"))?;
+    let client = Client::builder(TokioExecutor::new()).build_http();
+    let send = move |url, message| network::send(client.clone(), url, message);
+
+    let start = match (args.bootstrap, args.recover) {
+        (Some(founders), _) => Start::Bootstrap(founders),
+        (_, Some(lost)) => Start::Recover(ClusterId(lost)),
+        _ => Start::Join,
+    };
+    let mut options = Options::new(format!("http://{}", args.listen), start);
+    options.snapshot_after_commands = args.snapshot_after;
+    options.consensus.keep_entries = args.snapshot_after;
+    let replica = match args.paxos {
+        true => {
+            Replica::open(synod_paxos::log::MultiPaxos::new, log, snapshots, state, send, options).await?
+        }
+        false => Replica::open(synod_raft::Raft::new, log, snapshots, state, send, options).await?,
+    };
+
+    let receive = async |replica: State<Replica<Kv>>, message| replica.receive(message).await;
+    let routes = Router::new().route("/replica", post(receive)).merge(api::routes());
+    tokio::select! {
+        served = axum::serve(listener, routes.with_state(replica.clone())) => Ok(served?),
+        error = replica.failed() => Err(error.into()),
+    }
+}
