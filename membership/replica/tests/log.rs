@@ -10,7 +10,7 @@ use synod_replica::log::{BlockingLog, LogError, LogOptions, ThreadedLog};
 use synod_transport::ids::{LogIndex, Position, WriteId};
 use synod_transport::log::{Entry, EntryKind};
 use synod_transport::store::snapshot::crc32c;
-use synod_transport::store::{Batch, HardState, LogStore, StoreError};
+use synod_transport::store::{Batch, HardState, LogStore, MemLogStore, StoreError};
 use synod_transport::testing::log_store::{Harness, check};
 
 type Rows = BTreeMap<u64, Vec<u8>>;
@@ -189,6 +189,34 @@ fn during_a_slow_sync_recent_entries_are_read_and_a_bounded_transaction_gathers(
     table.disk().values_read = 0;
     assert_eq!(read(&log, 1, id + 1, usize::MAX), Ok(entries(1, 1..id + 2, 1000)));
     assert_eq!(table.disk().values_read as u64, id + 1 - 9, "nine entries fit into the window");
+}
+
+/// In the conformance suite, the thread's timing decides which batches share a transaction.
+#[synod_slow::slow]
+#[test]
+fn any_three_batches_in_one_transaction_have_their_usual_effect() {
+    for kinds in 0..6 * 6 * 6 {
+        let (table, mut model) = (filled(6, 1), MemLogStore::new());
+        model.submit(batch(1, &mut entries(1, 1..7, 1))).unwrap();
+        let mut log = table.open(0).unwrap();
+        let (sync, before) = (table.disk(), table.writes_begun.load(SeqCst));
+        log.submit(batch(1, &mut Vec::new())).unwrap();
+        synod_kit::until(|| table.writes_begun.load(SeqCst) > before);
+        for (id, kind) in (2..).zip([kinds % 6, kinds / 6 % 6, kinds / 36]) {
+            let (base, last) = (model.summary().base.index.get(), model.summary().last().index.get());
+            let from = if kind < 2 { last.saturating_sub(2).max(base + 1) } else { last + 1 };
+            let purged =
+                [(3, 1, base + 2), (4, id, from), (5, 9, base + 1)].into_iter().find(|it| it.0 == kind);
+            let purge_through = purged.map(|(_, term, index)| Position::new(term, index));
+            for store in [&mut log as &mut dyn LogStore, &mut model] {
+                let append = &mut entries(id, from..from + kind.min(2), 1);
+                let truncate_from = Some(LogIndex::new(from));
+                store.submit(Batch { truncate_from, purge_through, ..batch(id, append) }).unwrap();
+            }
+        }
+        drop((sync, log));
+        assert_eq!(table.open(0).map(|log| log.summary()), Ok(model.summary()), "{kinds}");
+    }
 }
 
 #[test]
