@@ -3,8 +3,8 @@ use synod_transport::ids::{ClusterId, LogIndex};
 use synod_transport::replication::RestoreError;
 use synod_transport::store::StoreError;
 
-const REMEDY: &str =
-    "put the right stores back, or empty all of them, remove the member and add the node again";
+const REMEDY: &str = "put the right stores back. Or else, if a majority still runs, remove this member, and add \
+                      the node with empty stores. If none does, keep the stores, and use `Start::Recover`";
 
 /// Why a replica didn't open. No data was lost.
 #[derive(Debug, thiserror::Error)]

@@ -19,12 +19,13 @@ pub enum Start {
     /// that this node lacks are lost, and its uncommitted entries take effect. The members of the two
     /// clusters refuse each other.
     ///
-    /// [`Status::cluster`](crate::Status::cluster) has the id. A node that has already recovered from this
-    /// cluster only restarts.
+    /// [`Status::cluster`](crate::Status::cluster) has the id, and so has the error for a wrong one. It is
+    /// zero if only a state is left. A node that has already recovered from this cluster only restarts.
     Recover(ClusterId),
     /// Takes over stores that a program has written without this crate. Stop all nodes while no change of the
     /// members is in progress, and give each the same list of all members' ids and addresses. If the stores
-    /// contain no configuration, as with `Static`, all of these members vote, and a quorum is a majority.
+    /// contain no configuration, as with `Static`, all of these members vote, and a quorum is a majority. If
+    /// the cluster had other quorums, all its logs must be equal when it stops.
     Adopt(Vec<(NodeId, String)>),
 }
 

@@ -1,5 +1,8 @@
 //! Stores that a program has written with the protocols' own constructors.
 
+use std::time::Duration;
+
+use synod_kit::wait::Wait;
 use synod_membership::configuration::{Configuration, History, Member, StoreId};
 use synod_paxos::log::MultiPaxos;
 use synod_raft::Raft;
@@ -14,8 +17,8 @@ use synod_transport::service::Service as _;
 use synod_transport::store::{LogStore as _, SnapshotMeta};
 use synod_transport::time::Instant;
 
-use crate::common::disk::Disk;
-use crate::common::{ABC, Address, World, assert_says, founders, scenarios};
+use crate::common::disk::{Disk, Image};
+use crate::common::{ABC, Address, World, assert_says, founders, others, scenarios, with_both_protocols};
 
 const IDS: [NodeId; 3] = [NodeId::new(2), NodeId::new(5), NodeId::new(7)];
 
@@ -46,6 +49,31 @@ async fn a_durable_state_is_adopted_without_its_snapshot(world: &mut World) {
     adopt_and_grow(world).await;
 }
 
+#[test]
+fn the_list_counts_again_if_the_first_roster_is_truncated() {
+    with_both_protocols(false, async |world| {
+        write_stores(world, &Static::new(Members::new(IDS).unwrap()), false);
+        for address in ABC {
+            world.open(address, adopt(&ABC)).await.unwrap();
+        }
+        let has_roster = |it: &Address| !world.disks[it].image().summary().configurations.is_empty();
+        let first = Wait::DEFAULT.every(Duration::from_millis(1));
+        first.until_async(async || ABC.iter().any(|it| world.node(it).status().applied > 4.into())).await;
+        let leader = world.leader(&ABC).await;
+        world.network().isolated.insert(leader);
+        first.until_async(async || has_roster(&leader)).await;
+        assert!(!others(leader).iter().any(has_roster));
+        world.open(leader, adopt(&ABC)).await.unwrap();
+        let leads = |it: &Address| world.node(it).status().leader == Some(world.id(it));
+        first.until_async(async || others(leader).iter().any(leads)).await;
+        let voter = others(leader).into_iter().find(|it| !leads(it)).unwrap();
+        world.crash(voter);
+        world.network().isolated.clear();
+        world.write(leader, 1).await;
+        world.verify(&[leader]).await;
+    });
+}
+
 async fn adopt_and_grow(world: &mut World) {
     for address in ABC {
         world.open(address, adopt(&ABC)).await.unwrap();
@@ -58,8 +86,11 @@ async fn adopt_and_grow(world: &mut World) {
     {
         world.open(address, start).await.unwrap();
     }
-    world.write("a", 10).await;
+    world.write("a", 20).await;
     world.verify(&["a", "b", "c", "d"]).await;
+    let image = Image { snapshot: None, ..world.crash("a") };
+    assert_eq!(image.summary().configurations, []);
+    assert_says(world.open_on("a", image, adopt(&ABC)).await, "the log is purged");
 }
 
 fn adopt(addresses: &[Address]) -> Start {

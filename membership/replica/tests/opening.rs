@@ -2,7 +2,9 @@
 
 use synod_replica::{OpenError, Start};
 use synod_transport::ids::{ClusterId, Position};
+use synod_transport::log::{Entry, EntryKind};
 use synod_transport::replication::RestoreError;
+use synod_transport::store::{Batch, HardState, LogStore as _};
 
 use crate::common::disk::Image;
 use crate::common::{ABC, World, assert_says, founders, others, scenarios};
@@ -19,6 +21,8 @@ scenarios!(
     an_interrupted_recovery_is_finished_by_any_start,
     a_recovery_needs_data_but_no_log,
     invalid_options_are_refused,
+    a_node_whose_log_is_deleted_ends,
+    the_first_format_opens,
 );
 
 async fn the_founder_keeps_the_members_of_a_purged_log(world: &mut World) {
@@ -182,9 +186,10 @@ async fn a_recovery_needs_data_but_no_log(world: &mut World) {
     let start = Start::Recover(world.node("a").status().cluster.unwrap());
     let own = world.crash("a");
     assert_says(world.open_on("a", Image::default(), start.clone()).await, "nothing to recover");
-    for snapshot in [own.snapshot, None] {
-        let image = Image { snapshot, state: own.state.clone(), ..Image::default() };
-        world.open_on("a", image, start.clone()).await.unwrap();
+    let state = Image { state: own.state.clone(), ..Image::default() };
+    assert_says(world.open_on("a", state.clone(), start.clone()).await, "recover cluster 0");
+    for (snapshot, start) in [(own.snapshot, start), (None, Start::Recover(ClusterId(0)))] {
+        world.open_on("a", Image { snapshot, ..state.clone() }, start).await.unwrap();
         world.verify(&["a"]).await;
     }
     world.grow("a", "b").await;
@@ -203,4 +208,34 @@ async fn invalid_options_are_refused(world: &mut World) {
         assert_says(world.open("a", start).await, refusal);
         assert_eq!(world.crash("a"), Image::default());
     }
+}
+
+async fn a_node_whose_log_is_deleted_ends(world: &mut World) {
+    world.bootstrap(&["a"]).await;
+    world.write("a", 1).await;
+    world.disks["a"].image().log.clear();
+    world.until_problem("a", "the log was deleted").await;
+    assert_says(world.try_write("a").await, "the node has failed");
+}
+
+/// The stores of member 3 of cluster 6, which has the store 9, byte by byte.
+async fn the_first_format_opens(world: &mut World) {
+    let long = |it: u64| it.to_le_bytes().to_vec();
+    let stamp = [long(6), long(9), vec![3, 0, 0, 0, 0xa0]].concat();
+    let members = [long(4), vec![0, 1, 0, 0, 0], long(3), long(9), vec![1], vec![0; 7]].concat();
+    let contacts = [vec![1, 0, 0, 0], long(3), long(9), vec![1, 0, 0, 0, b'a']].concat();
+    let payload = [long(0), vec![1], long(6), members, contacts].concat().into();
+    let append = &mut vec![Entry { position: Position::new(1, 1), kind: EntryKind::Configuration, payload }];
+    let batch = Batch {
+        id: 1.into(),
+        truncate_from: None,
+        append,
+        hard_state: HardState::new(&stamp),
+        purge_through: None,
+    };
+    world.disks.entry("a").or_default().open().0.submit(batch).unwrap();
+    let status = world.open("a", Start::Join).await.unwrap().status();
+    assert_eq!((status.cluster, status.id), (Some(ClusterId(6)), Some(3.into())));
+    world.grow("a", "b").await;
+    assert_eq!(world.id("b"), 4.into());
 }

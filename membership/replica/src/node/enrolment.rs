@@ -13,7 +13,6 @@ use super::queue::lock;
 use super::roster::{Contact, Contacts, FIRST, Roster};
 use super::shared::Node;
 use super::stamp::{Cluster, Identity};
-use crate::error::CallError;
 
 impl Node {
     /// Creates the cluster if all founders are waiting, and this is the first. Otherwise says what is missing.
@@ -103,15 +102,10 @@ impl Node {
         if invitation.identity.store != self.identity().store || !invitation.identity.is_member() {
             return;
         }
-        let node = Arc::clone(self);
-        let enrol = move || {
+        self.run_blocking(|node| {
             let mut launch = lock(&node.launch);
-            if let Some(Err(error)) = launch.take().map(|launch| launch(&node, Some(invitation))) {
-                node.close(CallError::Failed(error.to_string()));
-            }
-        };
-        if let Err(error) = self.runtime.unblock(Box::new(enrol)).await {
-            self.close(CallError::Failed(error.to_string()));
-        }
+            launch.take().map_or(Ok(()), |launch| launch(node, Some(invitation)))
+        })
+        .await;
     }
 }

@@ -12,7 +12,7 @@ use super::links::Links;
 use super::message::Invitation;
 use super::observed::Observed;
 use super::queue::lock;
-use super::roster::RosterHistory;
+use super::roster::{Contacts, RosterHistory};
 use super::runtime::{Driver, Runtime};
 use super::shared::{Node, State};
 use super::stamp::Identity;
@@ -53,13 +53,14 @@ where
     };
     let mut stores =
         Stores::open(stores, &options, &mut rng, &|own, summary| restore(own, summary).map(drop))?;
-    let identity = stores.log.identity;
+    let (identity, probe) = (stores.log.identity, stores.log.file_probe());
     let launch = move |node: &Arc<Node>, invitation: Option<Invitation>| {
         if let Some(Invitation { identity, founders }) = invitation {
             stores.enrol(identity, founders.as_ref())?;
         }
         let (own, options) = (stores.log.identity, &node.options);
-        let adopted = Some(options.adopted()).filter(|_| own.cluster.is_adopted()).unwrap_or_default();
+        let is_unedited = |list: &Contacts| list.get(&own.id).is_some_and(|it| it.store == own.store);
+        let adopted = Some(options.adopted()).filter(is_unedited).unwrap_or_default();
         let mut protocol = restore(own, &stores.resume(adopted.clone())?)?;
         protocol.trust_seed();
         node.state().peers.adopted = adopted;
@@ -86,7 +87,7 @@ where
     } else {
         *lock(&node.launch) = Some(Box::new(launch));
     }
-    let upkeep = Box::pin(Arc::clone(&node).keep_up());
+    let upkeep = Box::pin(Arc::clone(&node).keep_up(probe.map(Arc::new)));
     node.runtime.spawn(upkeep).map_err(|error| OpenError::Runtime(error.into()))?;
     Ok(node)
 }

@@ -119,6 +119,18 @@ impl Node {
         self.state().peers.all.clear();
     }
 
+    /// Ends the node if the job fails or panics.
+    pub(super) async fn run_blocking<E: ToString>(
+        self: &Arc<Self>,
+        job: impl FnOnce(&Arc<Self>) -> Result<(), E> + Send + 'static,
+    ) {
+        let node = Arc::clone(self);
+        let job = move || job(&node).unwrap_or_else(|error| node.close(CallError::Failed(error.to_string())));
+        if let Err(error) = self.runtime.unblock(Box::new(job)).await {
+            self.close(CallError::Failed(error.to_string()));
+        }
+    }
+
     /// Fails once the node has ended.
     pub(super) fn report(&self) -> Result<Report, CallError> {
         match (self.end.get(), self.driver.get()) {

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use synod_transport::ids::{ClusterId, LogIndex, NodeId, Position, WriteId};
 use synod_transport::log::Entry;
-use synod_transport::store::{Batch, HardState, LogStore, LogSummary, Receipt, StoreError};
+use synod_transport::store::{Batch, FileProbe, HardState, LogStore, LogSummary, Receipt, StoreError};
 use synod_transport::wire::{Reader, WireError, Writer};
 
 use crate::internal::stores::{IdleLog, write_first};
@@ -175,5 +175,9 @@ impl LogStore for StampedLog {
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
         self.store.read(first, last, max_bytes, out)
+    }
+
+    fn file_probe(&self) -> Option<FileProbe> {
+        self.store.file_probe()
     }
 }

@@ -76,9 +76,14 @@ impl<T: SnapshotStore, V: Service> Stores<T, V> {
 
     /// What the protocol restarts from.
     pub(super) fn resume(&mut self, adopted: Contacts) -> Result<LogSummary, OpenError> {
-        let mut summary = self.log.resume(self.snapshots.newest()?.as_ref())?;
-        if summary.configurations.is_empty() && !adopted.is_empty() {
-            summary.configurations.push((Position::ZERO, voters(Cluster::NONE, adopted)?.to_bytes()));
+        let snapshot = self.snapshots.newest()?;
+        let mut summary = self.log.resume(snapshot.as_ref())?;
+        // The list stands for the configuration before the first roster, which can still be truncated.
+        let first = summary.configurations.first().map(|(_, bytes)| decode(bytes.clone())).transpose()?;
+        let has_base = snapshot.is_some_and(|it| it.configuration.is_some())
+            || first.is_some_and(|(roster, _)| roster.cluster == Cluster::NONE);
+        if !has_base && !adopted.is_empty() {
+            summary.configurations.insert(0, (Position::ZERO, voters(Cluster::NONE, adopted)?.to_bytes()));
         }
         Ok(summary)
     }
@@ -139,7 +144,9 @@ impl<T: SnapshotStore, V: Service> Stores<T, V> {
             }
         }
         self.log.identity = identity;
-        self.save_missing_snapshot()?;
+        if !before.is_member() {
+            self.save_missing_snapshot()?;
+        }
         self.check(trial)?;
         Ok(self.log.write(Some(self.log.summary().hard_state.unwrap_or_default()), None)?)
     }
@@ -168,20 +175,25 @@ impl<T: SnapshotStore, V: Service> Stores<T, V> {
         if own.is_member() && own.cluster.succeeds(named) {
             return Ok(());
         }
+        let state = snapshot.at.index.max(self.service.applied());
+        if state.max(summary.last().index) == LogIndex::ZERO {
+            return invalid("the stores are empty, so there is nothing to recover");
+        }
         let stored = if own.is_member() { own.cluster } else { snapshot.cluster };
-        if stored != Cluster::NONE && stored != named {
-            return invalid(format!("the stores belong to {:?}, and not to {lost:?}", stored.id()));
+        if stored != named {
+            return invalid(match stored {
+                Cluster::NONE => {
+                    "the stores name no cluster; if no majority runs, recover cluster 0".to_owned()
+                }
+                _ => format!("the stores belong to {:?}, and not to {lost:?}", stored.id()),
+            });
         }
         snapshot.require(stored)?;
-        let state = snapshot.at.index.max(self.service.applied());
         if state < summary.base.index {
             return Err(OpenError::SnapshotBehind {
                 snapshot: snapshot.at.index,
                 purged: summary.base.index,
             });
-        }
-        if state.max(summary.last().index) == LogIndex::ZERO {
-            return invalid("the stores are empty, so there is nothing to recover");
         }
         // There is no way back, so find out now whether the service can take snapshots.
         drop(self.service.snapshot()?);

@@ -7,16 +7,24 @@ use synod_transport::ids::LogIndex;
 use synod_transport::net::Class;
 use synod_transport::replication::Command;
 use synod_transport::replication::replica::next_leader;
+use synod_transport::store::FileProbe;
 
 use super::queue::lock;
 use super::runtime::Report;
 use super::shared::Node;
 use crate::error::CallError;
 
+/// With the default heartbeats, the log's files are checked every two seconds.
+const TICKS_PER_PROBE: u64 = 10;
+
 impl Node {
     /// Runs until the node ends, and then releases its stores.
-    pub(super) async fn keep_up(self: Arc<Self>) {
-        loop {
+    pub(super) async fn keep_up(self: Arc<Self>, probe: Option<Arc<FileProbe>>) {
+        for ticks in 0_u64.. {
+            if let Some(probe) = probe.clone().filter(|_| ticks % TICKS_PER_PROBE == 0) {
+                // A store can go on writing to a deleted file, and so acknowledge what a restart loses.
+                self.run_blocking(move |_| probe()).await;
+            }
             match self.report() {
                 Ok(report) => self.tick(&report).await,
                 Err(ended) => return self.release(ended).await,

@@ -10,7 +10,7 @@ use synod_transport::log::Entry;
 use synod_transport::service::{Frozen, Service};
 use synod_transport::store::snapshot::{Chunk, receive};
 use synod_transport::store::{
-    Batch, HardState, LogStore, LogSummary, MemLogStore, MemSnapshotStore, Receipt, SnapshotMeta,
+    Batch, FileProbe, HardState, LogStore, LogSummary, MemLogStore, MemSnapshotStore, Receipt, SnapshotMeta,
     SnapshotStore, StoreError,
 };
 
@@ -121,6 +121,14 @@ impl LogStore for Log {
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
         self.store.read(first, last, max, out)
+    }
+
+    fn file_probe(&self) -> Option<FileProbe> {
+        let (disk, len) = (Arc::downgrade(&self.disk.0), self.disk.image().log.len());
+        Some(Box::new(move || match disk.upgrade().is_some_and(|it| it.lock().unwrap().log.len() < len) {
+            true => Err(StoreError::Fatal("the log was deleted".to_owned())),
+            false => Ok(()),
+        }))
     }
 }
 
