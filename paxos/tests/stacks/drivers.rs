@@ -22,7 +22,7 @@ use synod_wal::WalStore;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use super::common::{Protocol, history, set_voters};
+use super::common::{Protocol, history, set_voters, voters};
 use super::restarts::{configuration, snapshot};
 
 /// Only a failing test waits this long.
@@ -33,6 +33,7 @@ with_both_protocols!(
     a_restarted_founder_keeps_the_members_of_its_snapshot,
     stores_that_do_not_belong_together_are_refused,
     stores_that_a_crash_can_leave_are_accepted,
+    a_caller_that_states_the_members_needs_no_snapshot,
     a_change_that_replaces_the_leader_is_confirmed,
     another_node_leads_after_the_leader_has_stalled,
 );
@@ -67,6 +68,15 @@ fn stores_that_a_crash_can_leave_are_accepted<L: Protocol>() {
     for (driver, applied) in DRIVERS.into_iter().flat_map(|it| [(it, 0), (it, 9)]) {
         let mut cluster = Cluster::<L>::new(driver, &[1]);
         cluster.start(1, Stored(Some(3), Some(9), applied), &[1]).unwrap();
+        eventually(|| cluster.propose(0, "write"));
+    }
+}
+
+fn a_caller_that_states_the_members_needs_no_snapshot<L: Protocol>() {
+    for driver in DRIVERS {
+        let mut cluster = Cluster::<L>::new(driver, &[]);
+        cluster.history = Some(History::new(Position::new(1, 9), voters(&[1])));
+        cluster.start(1, Stored(Some(9), None, 9), &[]).unwrap();
         eventually(|| cluster.propose(0, "write"));
     }
 }
@@ -122,6 +132,8 @@ enum Running<L: Protocol> {
 struct Cluster<L: Protocol> {
     driver: Driver,
     founders: &'static [u64],
+    /// Replaces the founders.
+    history: Option<History>,
     nodes: Vec<Running<L>>,
     network: MemNetwork,
     runtime: Runtime,
@@ -132,7 +144,7 @@ impl<L: Protocol> Cluster<L> {
     fn new(driver: Driver, founders: &'static [u64]) -> Self {
         let network = MemNetwork::new([1, 2, 3].map(NodeId::new), 1024);
         let (runtime, directory) = (Runtime::new().unwrap(), TempDir::new().unwrap());
-        Self { driver, founders, nodes: Vec::new(), network, runtime, directory }
+        Self { driver, founders, history: None, nodes: Vec::new(), network, runtime, directory }
     }
 
     fn of_three(driver: Driver) -> Self {
@@ -152,7 +164,8 @@ impl<L: Protocol> Cluster<L> {
         let (election_timeout, heartbeat_interval) = (10 * LONG, Duration::from_millis(10));
         let config =
             Config { election_timeout, heartbeat_interval, check_quorum: false, ..Config::new(id.into()) };
-        let machine = L::restore(config, history(id, self.founders), &log.summary())?;
+        let history = self.history.clone().unwrap_or_else(|| history(id, self.founders));
+        let machine = L::restore(config, history, &log.summary())?;
         let (network, state) = (self.network.endpoint(id.into()).unwrap(), State { id, applied });
         self.nodes.push(match self.driver {
             Driver::Node => {

@@ -27,7 +27,7 @@ use core::task::{Context, Poll};
 use core::time::Duration;
 
 use bytes::Bytes;
-use synod_transport::host::internal::{Mismatch, check_stores};
+use synod_transport::host::internal::{Mismatch, check_stores, unsaved};
 use synod_transport::host::{Host, HostError};
 use synod_transport::ids::{NodeId, Position, Tag, Term};
 use synod_transport::log::Entry;
@@ -279,6 +279,7 @@ where
         }
         let (machine, log) = (self.host.machine(), self.host.store().summary());
         self.snapshots.beyond_log = (host > log.last().index).then_some(self.applied);
+        self.snapshots.grown_earlier = unsaved(&log, snapshot, host);
         // A node may join with a copy of the state. It gets no vote before its log has caught up.
         let may_be_ahead = self.snapshots.behind && machine.is_learner();
         check_stores(machine, &log, snapshot, host, may_be_ahead).map_err(|mismatch| match mismatch {

@@ -178,7 +178,8 @@ pub enum NodeError {
     /// The members can change, and the snapshot that had them is missing or was replaced by an older one.
     #[error(
         "the members are unknown, because the log was purged for a snapshot that is missing; start the node \
-         with its own snapshot store, or replace it by a new member with empty stores"
+         with its own snapshot store, or replace it by a new member with empty stores. If the members have \
+         never changed, pass them as `History::new(summary.base, members)`"
     )]
     MembersUnknown,
 }

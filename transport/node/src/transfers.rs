@@ -62,6 +62,8 @@ pub(crate) struct Transfers<T> {
     /// How many commands and bytes the service has applied since the last snapshot, and how long that one is.
     grown: (u64, u64),
     newest_len: u64,
+    /// The same from before the start. It counts once a command shows that the log agrees with the state.
+    pub(crate) grown_earlier: (u64, u64),
     /// The rate limiter's clock: when the parts sent so far would have finished at `max_snapshot_rate`.
     sent_until: Instant,
 }
@@ -84,6 +86,7 @@ impl<T: Message> Transfers<T> {
             failure: None,
             grown: (0, 0),
             newest_len: 0,
+            grown_earlier: (0, 0),
             sent_until: Instant::ZERO,
         }
     }
@@ -152,13 +155,14 @@ impl<T: Message> Transfers<T> {
     fn start(&mut self) {
         self.freeze = self.work.is_some();
         self.saving = true;
-        self.grown = (0, 0);
+        (self.grown, self.grown_earlier) = ((0, 0), (0, 0));
     }
 
     /// Counts applied commands and bytes, and starts a snapshot once there are enough. A peer that is still receiving the last snapshot would have to
     /// start again, so during a transfer only bytes count, and four times as many are allowed.
     pub(crate) fn grow(&mut self, commands: u64, bytes: u64, now: Instant, options: &Options) {
-        self.grown = (self.grown.0 + commands, self.grown.1 + bytes);
+        let earlier = if commands > 0 { core::mem::take(&mut self.grown_earlier) } else { (0, 0) };
+        self.grown = (self.grown.0 + earlier.0 + commands, self.grown.1 + earlier.1 + bytes);
         let is_sending = now < self.sent_until.plus(SENDING) && self.sent_until > Instant::ZERO;
         let most = options.snapshot_after_bytes.max(self.newest_len);
         let is_due = if is_sending {

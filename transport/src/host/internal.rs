@@ -50,6 +50,15 @@ pub fn check_stores(
     if saved.index < log.base.index && needs_snapshot() { Err(Mismatch::MembersUnknown) } else { Ok(()) }
 }
 
+/// How many entries a state that persists itself has applied since the snapshot, and about how many bytes.
+/// A restart doesn't replay them, but they count towards the next snapshot.
+pub fn unsaved(log: &LogSummary, snapshot: Option<&SnapshotMeta>, state: LogIndex) -> (u64, u64) {
+    let mut unsaved = log.clone();
+    unsaved.purge(snapshot.map_or(Position::ZERO, |it| it.at));
+    unsaved.truncate(state.next());
+    (unsaved.last().index.since(unsaved.base.index), unsaved.runs.iter().map(|it| u64::from(it.bytes)).sum())
+}
+
 impl AwaitedVerdict {
     /// The first verdict among these entries.
     pub fn find_in(&self, entries: &[Entry]) -> Option<Bytes> {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use synod_transport::host::internal::{Mismatch, check_stores};
+use synod_transport::host::internal::{Mismatch, check_stores, unsaved};
 use synod_transport::host::saving::{restore, save};
 use synod_transport::host::{Host, encode_chunk};
 use synod_transport::ids::{LogIndex, NodeId, Position};
@@ -63,7 +63,15 @@ impl Snapshots {
         })?;
         let newest = store.as_deref().map_or(Ok(None), |store| restore(service, own, store));
         let newest = newest.map_err(NodeError::Snapshots)?;
-        let snapshots = Self { store, is_unreported: newest.is_some(), newest, ..Self::default() };
+        let (entries_since, bytes_since) = unsaved(log, newest.as_ref(), own);
+        let snapshots = Self {
+            store,
+            is_unreported: newest.is_some(),
+            newest,
+            entries_since,
+            bytes_since,
+            ..Self::default()
+        };
         let applied = own.max(snapshots.index());
         Ok((snapshots, applied))
     }
