@@ -4,7 +4,7 @@ use synod_transport::replication::RestoreError;
 use synod_transport::store::StoreError;
 
 const REMEDY: &str = "put the right stores back. Or else, if a majority still runs, remove this member, and add \
-                      the node with empty stores. If none does, keep the stores, and use `Start::Recover`";
+                      the node with empty stores. If none does, keep the stores, and recover";
 
 /// Why a replica didn't open. No data was lost.
 #[derive(Debug, thiserror::Error)]
@@ -14,23 +14,33 @@ pub enum OpenError {
     #[error("{0}")]
     Options(String),
     /// The log is missing, or older than the snapshot or the service's state.
-    #[error("the log ends at entry {log}, but the snapshot or the state has entry {needed}; {REMEDY}")]
+    #[error(
+        "the log ends at entry {log}, but the snapshot or the state has entry {needed}; {REMEDY} {cluster:?}"
+    )]
+    #[non_exhaustive]
     LogBehind {
+        /// The cluster that the stores name, or zero.
+        cluster: ClusterId,
         /// The last entry in the log.
         log: LogIndex,
         /// An entry that the log once had.
         needed: LogIndex,
     },
     /// The snapshot is missing, or older than the log.
-    #[error("the log is purged through entry {purged}, but the snapshot ends at {snapshot}; {REMEDY}")]
+    #[error(
+        "the log is purged through entry {purged}, but the snapshot ends at {snapshot}; {REMEDY} {cluster:?}"
+    )]
+    #[non_exhaustive]
     SnapshotBehind {
+        /// The cluster that the stores name, or zero.
+        cluster: ClusterId,
         /// The last entry in the snapshot, or zero.
         snapshot: LogIndex,
         /// The last purged entry.
         purged: LogIndex,
     },
     /// The log belongs to this cluster, and the snapshot doesn't.
-    #[error("the log belongs to {0:?}, but the snapshot doesn't; {REMEDY}")]
+    #[error("the log belongs to {0:?}, but the snapshot doesn't; {REMEDY} it without the snapshot")]
     ForeignSnapshot(ClusterId),
     /// The protocol refuses its settings or the log, for example the log of another protocol.
     #[error(transparent)]
@@ -69,6 +79,9 @@ impl From<ChangeError> for CallError {
     fn from(error: ChangeError) -> Self {
         match error {
             ChangeError::NotAMember(_) | ChangeError::Invalid(_) => Self::Refused(error.to_string()),
+            ChangeError::DeadVoterStays(id) => {
+                Self::Unavailable(format!("member {id} doesn't answer; start it, or remove it first"))
+            }
             _ => Self::Unavailable(error.to_string()),
         }
     }

@@ -18,7 +18,7 @@ mod enrolment;
 pub(crate) mod fuzzing;
 pub(crate) mod launch;
 pub(crate) mod links;
-mod message;
+pub(crate) mod message;
 pub(crate) mod observed;
 mod peers;
 pub(crate) mod queue;

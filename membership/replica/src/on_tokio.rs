@@ -81,7 +81,7 @@ impl<V: Service + Send + 'static> Replica<V> {
         self.node.receive(request).await
     }
 
-    /// Replicates a command of up to 1 MiB less 256 bytes, and returns the reply of the leader's service.
+    /// Replicates a command of up to 1023 KiB, and returns the reply of the leader's service.
     pub async fn propose(&self, command: impl Into<Bytes>) -> Result<Bytes, CallError> {
         self.node.propose(command.into()).await
     }

@@ -23,6 +23,7 @@ scenarios!(
     invalid_options_are_refused,
     a_node_whose_log_is_deleted_ends,
     the_first_format_opens,
+    short_lived_processes_purge_their_log,
 );
 
 async fn the_founder_keeps_the_members_of_a_purged_log(world: &mut World) {
@@ -238,4 +239,13 @@ async fn the_first_format_opens(world: &mut World) {
     assert_eq!((status.cluster, status.id), (Some(ClusterId(6)), Some(3.into())));
     world.grow("a", "b").await;
     assert_eq!(world.id("b"), 4.into());
+}
+
+/// No process lives for the 8 commands after which a snapshot is due.
+async fn short_lived_processes_purge_their_log(world: &mut World) {
+    for _ in 0..5 {
+        world.bootstrap(&["a"]).await;
+        world.write("a", 3).await;
+    }
+    world.until(|| (world.disks["a"].image().summary().base > Position::ZERO).then_some(())).await;
 }

@@ -19,7 +19,7 @@ scenarios!(
     no_change_costs_the_quorum,
     the_members_show_their_lag_and_problems,
     a_member_moves_but_a_copy_stays_out,
-    a_lone_voter_moves_by_itself,
+    a_lone_member_moves_by_itself,
     the_longest_command_is_forwarded,
 );
 
@@ -123,7 +123,7 @@ async fn a_member_moves_but_a_copy_stays_out(world: &mut World) {
     world.verify(&["b", "d"]).await;
 }
 
-async fn a_lone_voter_moves_by_itself(world: &mut World) {
+async fn a_lone_member_moves_by_itself(world: &mut World) {
     world.bootstrap(&["a"]).await;
     world.write("a", 1).await;
     let moved = world.crash("a");
@@ -133,7 +133,7 @@ async fn a_lone_voter_moves_by_itself(world: &mut World) {
 }
 
 async fn the_longest_command_is_forwarded(world: &mut World) {
-    const LIMIT: usize = (1 << 20) - 256;
+    const LIMIT: usize = 1023 << 10;
     world.bootstrap(&["a"]).await;
     world.grow("a", "b").await;
     assert_says(world.node("b").propose(vec![0; LIMIT + 1]).await, "over the limit");

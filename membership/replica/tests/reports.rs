@@ -322,6 +322,131 @@ fn two_hanging_voters_of_five_are_removed() {
     });
 }
 
+/// <https://github.com/moby/swarmkit/issues/1148>
+#[test]
+fn a_copy_of_the_only_voter_leaves_its_learner_alone() {
+    with_both_protocols(false, async |world| {
+        bootstrap(world, &["a"]).await;
+        join(world, "a", "b").await;
+        world.write("b", 2).await;
+        let copy = world.disks["a"].image().clone();
+        assert_says(world.open_on("x", copy, Start::Join).await, "the only voter is listed at");
+        world.write("a", 1).await;
+        world.write("b", 1).await;
+        world.verify(&["a", "b"]).await;
+    });
+}
+
+#[test]
+fn a_founder_listed_by_a_later_node_gets_advice() {
+    with_both_protocols(false, async |world| {
+        bootstrap(world, &ABC).await;
+        open(world, "d", founders(&["a", "b", "c", "d"])).await;
+        assert_says(world.try_write("d").await, "add");
+    });
+}
+
+#[test]
+fn a_hanging_leader_is_removed_in_one_call() {
+    with_both_protocols(false, async |world| {
+        bootstrap(world, &ABC).await;
+        let leader = world.leader(&ABC).await;
+        world.network().isolated.insert(leader);
+        world.node(others(leader)[0]).remove(world.id(leader)).await.unwrap();
+    });
+}
+
+/// <https://github.com/lni/dragonboat/issues/373>
+#[test]
+fn a_new_node_restarts_at_any_moment_of_its_join() {
+    with_both_protocols(false, async |world| {
+        bootstrap(world, &ABC).await;
+        for delay_ms in 0..20 {
+            open_on(world, "d", Image::default(), Start::Join).await;
+            let node = world.node("a");
+            let enrol = async || node.promote(node.add("d").await?).await;
+            let _interrupted = tokio::join!(enrol(), async {
+                pass(delay_ms).await;
+                open(world, "d", Start::Join).await;
+            });
+            assert_eq!(enrol().await, Ok(()), "after {delay_ms} ms");
+            node.remove(world.id("d")).await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_refused_survivor_shows_the_cluster_to_recover() {
+    with_both_protocols(false, async |world| {
+        world.bootstrap(&ABC).await;
+        world.write("a", 20).await;
+        let cluster = world.node("a").status().cluster.unwrap();
+        let image = Image { log: Vec::new(), ..world.crash("a") };
+        assert_says(world.open_on("a", image, Start::Join).await, &format!("{cluster:?}"));
+    });
+}
+
+#[test]
+fn a_stalled_learner_is_not_promoted() {
+    with_both_protocols(false, async |world| {
+        bootstrap(world, &["a"]).await;
+        let id = join(world, "a", "b").await;
+        world.disks["b"].image().is_stalled = true;
+        world.write("a", 3).await;
+        world.until_problem("b", "the database is down").await;
+        assert_says(world.node("a").promote(id).await, "the database is down");
+    });
+}
+
+#[test]
+fn a_write_after_a_quick_restart_of_the_leader_succeeds() {
+    with_both_protocols(false, async |world| {
+        bootstrap(world, &ABC).await;
+        let leader = world.leader(&ABC).await;
+        open(world, leader, Start::Join).await;
+        pass(300).await;
+        world.try_write(others(leader)[0]).await.unwrap();
+    });
+}
+
+#[test]
+fn all_addresses_change_and_the_status_says_so() {
+    with_both_protocols(false, async |world| {
+        bootstrap(world, &ABC).await;
+        let moved = ["x", "y", "z"];
+        for (address, image) in moved.into_iter().zip(ABC.map(|it| world.crash(it))) {
+            open_on(world, address, image, founders(&moved)).await;
+        }
+        assert_says(world.try_write("x").await, "is listed at");
+    });
+}
+
+#[test]
+fn deploys_under_load_fail_no_write() {
+    with_both_protocols(false, async |world| {
+        bootstrap(world, &ABC).await;
+        for deploy in 0..10 {
+            let leader = world.leader(&ABC).await;
+            let (node, begun) = (world.node(leader), Instant::now());
+            tokio::join!(
+                async {
+                    pass(deploy).await;
+                    node.stop().await;
+                },
+                async {
+                    for _ in 0..12 {
+                        assert_eq!(world.try_write(others(leader)[0]).await, Ok(()), "deploy {deploy}");
+                    }
+                }
+            );
+            assert!(begun.elapsed() < Duration::from_secs(1), "deploy {deploy}: {:?}", begun.elapsed());
+            open(world, leader, founders(&ABC)).await;
+            pass(500).await;
+        }
+        world.verify(&ABC).await;
+    });
+}
+
 async fn bootstrap(world: &mut World, list: &[Address]) {
     for address in list {
         open(world, address, founders(list)).await;

@@ -15,6 +15,7 @@ use synod_transport::store::SnapshotStore;
 use crate::error::{CallError, OpenError};
 use crate::internal::stores::unparker;
 use crate::node::launch::Parts;
+use crate::node::message::MAX_FRAME_BYTES;
 use crate::node::observed::Observed;
 use crate::node::roster::{Edit, RosterHistory};
 use crate::node::runtime::{Answer, BoxFuture, Driver, Outcome, Report, Runtime};
@@ -38,6 +39,7 @@ pub(super) fn drive<L: ReplicatedLog<RosterHistory> + Send + 'static, V: Service
     slot: Arc<Slot<V>>,
 ) -> Result<Arc<dyn Driver>, OpenError> {
     let mut limits = synod_blocking::Options::default();
+    limits.max_frame_bytes = MAX_FRAME_BYTES;
     limits.snapshot_after_entries = options.snapshot_after_commands;
     limits.snapshot_after_bytes = options.snapshot_after_bytes;
     let builder =

@@ -102,6 +102,8 @@ impl Node {
             return Err(CallError::Unavailable(format!("the leader at {address:?} is silent")));
         }
         let request = Request::Call { to, term, nonce: self.random(), call: call.clone() };
+        // Keep time to repeat the call, in case this leader hangs and another takes over.
+        let timeout = if matches!(call, Call::Propose(_)) { timeout } else { timeout / 2 };
         let outcome = self.forward(&address, &request, timeout).await;
         if let Err(CallError::Unknown(_)) = outcome {
             self.state().peers.set_takes_calls(to.id, false);

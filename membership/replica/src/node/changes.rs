@@ -9,7 +9,7 @@ use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::quorum::{Majority, NodeSet, Phase, QuorumSystem as _, Verdict};
 use synod_transport::replication::{Command, News};
 
-use super::message::{Call, Request, encode_members};
+use super::message::{Call, Presence, Request, encode_members};
 use super::peers::Peer;
 use super::roster::{Contact, Contacts, Edit, NO_SOCKET, check_addresses};
 use super::shared::Node;
@@ -22,7 +22,7 @@ use crate::status::Member;
 impl Node {
     pub(super) async fn perform(&self, call: &Call, timeout: Duration) -> Result<Bytes, CallError> {
         let (id, goal) = match call {
-            Call::Propose(command) => return self.driver()?.propose(command.clone(), timeout).await,
+            Call::Propose(command) => return self.propose_here(command.clone(), timeout).await,
             Call::Members => return self.list_members(),
             Call::Add(address) => {
                 let id = self.add_here(address, timeout).await?;
@@ -31,6 +31,10 @@ impl Node {
             Call::Promote(id) => (*id, Goal { voters: vec![*id], ..Goal::default() }),
             Call::Remove(id) => (*id, Goal { removed: vec![*id], ..Goal::default() }),
         };
+        if self.plan(&goal)?.step.is_none() {
+            // A deposed leader must not report a goal as reached.
+            self.driver()?.catch_up(timeout).await?;
+        }
         let mut has_acted = false;
         loop {
             match self.step_towards(id, &goal, timeout).await {
@@ -41,9 +45,24 @@ impl Node {
         }
     }
 
+    async fn propose_here(&self, command: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+        let _proposal = self.proposals.begin();
+        if self.transfers.any() {
+            return Err(CallError::Unavailable("the leader is handing over".to_owned()));
+        }
+        self.driver()?.propose(command, timeout).await
+    }
+
+    /// Finishes the writes in flight first, because a former leader can't tell their outcome.
+    pub(super) async fn transfer(&self, to: Option<NodeId>) -> Result<(), CallError> {
+        let (_transfer, timeout) = (self.transfers.begin(), self.options.consensus.election_timeout);
+        self.wait_while(timeout, || self.proposals.any()).await;
+        self.driver()?.command(Command::Transfer(to), timeout).await.map(drop)
+    }
+
     /// Returns false if the goal for this member was already reached.
     async fn step_towards(&self, id: NodeId, goal: &Goal, timeout: Duration) -> Result<bool, CallError> {
-        let Plan { based_on, members, step } = self.plan(goal, timeout).await?;
+        let Plan { based_on, members, step } = self.plan(goal)?;
         if members.get(id).is_none() && !(goal.removed.contains(&id) && members.is_retired(id)) {
             return Err(ChangeError::NotAMember(id).into());
         }
@@ -55,7 +74,7 @@ impl Node {
                 return self.edit(based_on, change, Contacts::new(), timeout).await.map(|()| true);
             }
         }
-        self.driver()?.command(Command::Transfer(None), timeout).await?;
+        self.transfer(None).await?;
         Err(CallError::Unavailable("the leader has handed over".to_owned()))
     }
 
@@ -63,9 +82,24 @@ impl Node {
     async fn add_here(&self, address: &str, timeout: Duration) -> Result<NodeId, CallError> {
         let presence = self.ask(address, &Request::Probe).await.map_err(CallError::Unavailable)?;
         self.check_peer(address, &presence).map_err(CallError::Refused)?;
-        let Plan { based_on, members, .. } = self.plan(&Goal::default(), timeout).await?;
+        if presence.identity.is_member() {
+            // The answer may need no change, and so must not come from a deposed leader.
+            self.driver()?.catch_up(timeout).await?;
+        }
+        let Plan { based_on, members, .. } = self.plan(&Goal::default())?;
         let (found, own, mut contacts) = (presence.identity, self.identity(), self.contacts());
         let contact = Contact { store: found.store, address: address.to_owned() };
+        let former = contacts.iter().find(|(_, it)| it.address == address && it.store != found.store);
+        if let Some((&id, _)) = former.filter(|_| !found.is_member()) {
+            if members.votes(id) {
+                let why =
+                    format!("member {id} had the address {address:?} and other stores; remove it first");
+                return Err(CallError::Refused(why));
+            }
+            // The node may only have restarted before its invitation. The caller's next attempt adds it.
+            self.edit(based_on, Change::RemoveLearner(id), Contacts::new(), timeout).await?;
+            return Err(CallError::Unknown(format!("learner {id} had lost its stores, and was removed")));
+        }
         let listed = contacts.iter().find(|(_, it)| it.store == found.store).map(|(id, _)| *id);
         let member = Identity { id: listed.unwrap_or(members.next_id()), store: found.store, ..own };
         let before = contacts.insert(member.id, contact.clone());
@@ -86,7 +120,7 @@ impl Node {
         self.recognise(member, address, presence).await.map(|_| id).map_err(CallError::Unknown)
     }
 
-    /// Logs the contacts that the roster lacks after an adoption, or the new address of the only voter.
+    /// Logs the contacts that the roster lacks after an adoption, or the new address of the only member.
     pub(super) async fn complete_roster(&self) -> Result<(), CallError> {
         let based_on = self.state().peers.at;
         let contacts = self.contacts();
@@ -107,9 +141,7 @@ impl Node {
         contacts
     }
 
-    async fn plan(&self, goal: &Goal, timeout: Duration) -> Result<Plan, CallError> {
-        // A deposed leader must not report a goal as reached.
-        self.driver()?.catch_up(timeout).await?;
+    fn plan(&self, goal: &Goal) -> Result<Plan, CallError> {
         self.leaders_view()?.plan(|_| Ok::<_, CallError>(goal.clone()))?.ok_or_else(deposed)
     }
 
@@ -137,8 +169,11 @@ impl Node {
         let mut live = NodeSet::EMPTY;
         for (slot, id) in voters.into_iter().enumerate() {
             let needs_no_probe = id == own || (members.votes(id) && is_won(live));
-            match if needs_no_probe { Ok(()) } else { self.reach(id).await } {
-                Ok(()) => live = live.with(slot),
+            match if needs_no_probe { Ok(None) } else { self.reach(id).await.map(Some) } {
+                Ok(Some(Presence { is_stalled: true, problem: Some(why), .. })) if !members.votes(id) => {
+                    return Err(CallError::Unavailable(format!("learner {id} can't catch up: {why}")));
+                }
+                Ok(_) => live = live.with(slot),
                 Err(why) if !members.votes(id) => return Err(CallError::Unavailable(why)),
                 Err(why) => failure = CallError::Unavailable(format!("{}: {why}", ChangeError::NoLiveQuorum)),
             }
@@ -147,10 +182,10 @@ impl Node {
     }
 
     /// Fails unless this member answers at its listed address.
-    async fn reach(&self, id: NodeId) -> Result<(), String> {
+    async fn reach(&self, id: NodeId) -> Result<Presence, String> {
         let (member, address) = self.state().locate(id).ok_or("the member has no address")?;
         let presence = self.ask(&address, &Request::Probe).await?;
-        self.recognise(member, &address, presence).await.map(drop)
+        self.recognise(member, &address, presence).await
     }
 
     fn list_members(&self) -> Result<Bytes, CallError> {
@@ -192,11 +227,6 @@ fn check_newcomer(
         return Err(format!(
             "{address:?} has the data of {owner}; start it with empty stores and `Start::Join`"
         ));
-    }
-    // A member that moves may take the address of one that has moved too.
-    let mut others = contacts.iter().filter(|(id, _)| **id != member.id && !found.is_member());
-    if let Some((other, _)) = others.find(|(_, it)| it.address == address) {
-        return Err(format!("member {other} had the address {address:?} and other stores; remove it first"));
     }
     if member.id > Identity::MAX_ID {
         return Err("the cluster has used all ids".to_owned());

@@ -38,7 +38,10 @@ impl Node {
         let presence = self.ask(address, &Request::Probe).await?;
         self.check_peer(address, &presence)?;
         if presence.identity.is_member() {
-            return Err(format!("{address:?} already belongs to {:?}", presence.identity.cluster.id()));
+            return Err(format!(
+                "{address:?} already belongs to {:?}, which has to invite or add this node",
+                presence.identity.cluster.id()
+            ));
         }
         if presence.founders_hash != self.options.founders_hash() {
             return Err(format!("{address:?} has another list of founders"));

@@ -80,6 +80,8 @@ where
         inbox: Default::default(),
         rng: Mutex::new(rng),
         state: Mutex::new(State { identity, ..State::default() }),
+        proposals: Default::default(),
+        transfers: Default::default(),
         end: OnceLock::new(),
     }));
     if identity.is_member() {

@@ -99,6 +99,9 @@ impl Node {
 
     fn note(&self, id: NodeId, class: Class, answer: Result<Presence, String>) {
         let mut state = self.state();
+        // A new learner takes no frames until its entry is committed.
+        let is_changing =
+            state.view.as_ref().is_some_and(|it| !it.standing.is_committed && !it.members.1.votes(id));
         let Some(peer) = state.peers.all.get_mut(&id) else { return };
         let failure = answer.as_ref().err().filter(|_| peer.answers.values().all(Result::is_ok)).cloned();
         if class == Class::Control && answer.is_ok() && peer.presence().is_none() {
@@ -107,7 +110,7 @@ impl Node {
         }
         peer.answers.insert(class, answer);
         drop(state);
-        if let Some(why) = failure {
+        if let Some(why) = failure.filter(|_| !is_changing) {
             tracing::warn!(member = %id, "a message was not delivered: {why}");
         }
     }

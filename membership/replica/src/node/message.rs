@@ -14,8 +14,8 @@ use crate::error::CallError;
 use crate::status::Member;
 
 const FORMAT: u32 = u32::from_le_bytes(*b"syr1");
-/// The longest frame of both drivers, and so about the longest request.
-pub(super) const MAX_FRAME_BYTES: usize = 1 << 20;
+/// Keeps requests within 1 MiB, which is a common limit of proxies.
+pub(crate) const MAX_FRAME_BYTES: usize = (1 << 20) - 768;
 pub(super) const MAX_COMMAND_BYTES: usize = MAX_FRAME_BYTES - 256;
 
 pub(super) enum Request {
@@ -75,6 +75,7 @@ pub(super) struct Presence {
     pub(super) protocol: String,
     pub(super) founders_hash: u64,
     pub(super) applied: LogIndex,
+    pub(super) is_stalled: bool,
     pub(super) problem: Option<String>,
 }
 
@@ -176,6 +177,7 @@ impl Response {
                 encode_bytes(&presence.protocol, out);
                 out.u64(presence.founders_hash);
                 out.u64(presence.applied.get());
+                out.bool(presence.is_stalled);
                 encode_bytes(presence.problem.as_deref().unwrap_or_default(), out);
             }),
             Self::Outcome(Ok(reply)) => seal(17, |out| out.raw(reply)),
@@ -196,6 +198,7 @@ impl Response {
                 protocol: text(from)?,
                 founders_hash: from.u64()?,
                 applied: from.index()?,
+                is_stalled: from.bool("the stall")?,
                 problem: problem(from)?,
             }),
             17 => Self::Outcome(Ok(from.bytes(from.remaining())?)),

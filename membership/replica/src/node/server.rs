@@ -39,6 +39,7 @@ impl Node {
             protocol: self.protocol.to_owned(),
             founders_hash: self.options.founders_hash(),
             applied: report.applied,
+            is_stalled: report.stalled.is_some(),
             problem: report.problem(),
         }))
     }

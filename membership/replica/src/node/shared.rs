@@ -35,6 +35,8 @@ pub(crate) struct Node {
     pub(super) inbox: [Queue; 3],
     pub(super) rng: Mutex<Rng>,
     pub(super) state: Mutex<State>,
+    pub(super) proposals: InProgress,
+    pub(super) transfers: InProgress,
     /// Why the node has ended.
     pub(super) end: OnceLock<CallError>,
 }
@@ -57,6 +59,21 @@ pub(super) struct State {
     pub(super) mistaken_for: Option<Identity>,
 }
 
+/// Counts operations, which may be cancelled at any time.
+#[derive(Default)]
+pub(super) struct InProgress(Arc<()>);
+
+impl InProgress {
+    /// The operation lasts until the result is dropped.
+    pub(super) fn begin(&self) -> Arc<()> {
+        Arc::clone(&self.0)
+    }
+
+    pub(super) fn any(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+}
+
 impl State {
     pub(super) fn leader(&self) -> Option<NodeId> {
         self.view.as_ref()?.standing.leader
@@ -69,7 +86,13 @@ impl State {
     }
 
     /// Why this node knows no leader.
-    pub(super) fn why_leaderless(&self) -> String {
+    pub(super) fn why_leaderless(&self, address: &str) -> String {
+        if let Some((_, listed)) = self.locate(self.identity.id).filter(|(_, listed)| listed != address) {
+            return format!(
+                "this member is listed at {listed:?}; run it there, or add {address:?} while a majority runs. \
+                 If a majority has moved, recover the cluster"
+            );
+        }
         if self.identity.is_member() {
             let problems = self.peers.all.values().filter_map(|it| Some(format!("; {}", it.problem()?)));
             return format!("no leader is known{}", problems.collect::<String>());
@@ -97,7 +120,7 @@ impl Node {
             last: state.last,
             problem: match report {
                 Err(ended) => Some(ended.to_string()),
-                Ok(_) if leader.is_none() => Some(state.why_leaderless()),
+                Ok(_) if leader.is_none() => Some(state.why_leaderless(&self.options.address)),
                 Ok(report) => report.problem(),
             },
         }
@@ -117,6 +140,14 @@ impl Node {
     pub(super) fn close(&self, why: CallError) {
         self.end.get_or_init(|| why);
         self.state().peers.all.clear();
+    }
+
+    /// Polls a condition until it is false, or the timeout has passed.
+    pub(super) async fn wait_while(&self, timeout: Duration, holds: impl Fn() -> bool) {
+        let deadline = self.runtime.now().saturating_add(timeout);
+        while holds() && self.runtime.now() < deadline {
+            self.runtime.sleep(self.options.consensus.heartbeat_interval / 20).await;
+        }
     }
 
     /// Ends the node if the job fails or panics.
@@ -145,7 +176,7 @@ impl Node {
     }
 
     pub(crate) fn leaderless(&self) -> CallError {
-        CallError::Unavailable(self.state().why_leaderless())
+        CallError::Unavailable(self.state().why_leaderless(&self.options.address))
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {

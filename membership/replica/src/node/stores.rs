@@ -18,6 +18,7 @@ use super::roster::{Contact, Contacts, FIRST, Roster};
 use super::stamp::{Cluster, Identity, Phase, StampedLog};
 use crate::error::OpenError;
 use crate::internal::recovery::Replay;
+use crate::internal::steps;
 use crate::internal::stores::IdleLog as _;
 use crate::options::{Options, Start};
 
@@ -63,7 +64,8 @@ impl<T: SnapshotStore, V: Service> Stores<T, V> {
         if stores.log.phase == Phase::Recovering {
             stores.finish_recovery(options)?;
         }
-        stores.check(trial).map(|()| stores)
+        stores.check(trial)?;
+        stores.check_address(&options.address).map(|()| stores)
     }
 
     /// Makes a waiting node a member. A founder begins its log with the roster.
@@ -89,9 +91,10 @@ impl<T: SnapshotStore, V: Service> Stores<T, V> {
     }
 
     fn prepare_new(&mut self, options: &Options, is_stamped: bool, rng: &mut Rng) -> Result<(), OpenError> {
-        let needed = self.origin()?.at.index.max(self.service.applied());
+        let snapshot = self.origin()?;
+        let needed = snapshot.at.index.max(self.service.applied());
         if needed > LogIndex::ZERO {
-            return Err(OpenError::LogBehind { log: LogIndex::ZERO, needed });
+            return Err(OpenError::LogBehind { cluster: snapshot.cluster.id(), log: LogIndex::ZERO, needed });
         }
         if !is_stamped {
             self.log.identity.store = rng.next_u64();
@@ -113,6 +116,7 @@ impl<T: SnapshotStore, V: Service> Stores<T, V> {
         snapshot.require(own.cluster)?;
         if self.log.last_after(snapshot.at).is_none() {
             return Err(OpenError::SnapshotBehind {
+                cluster: own.cluster.id(),
                 snapshot: snapshot.at.index,
                 purged: summary.base.index,
             });
@@ -121,10 +125,25 @@ impl<T: SnapshotStore, V: Service> Stores<T, V> {
         let received = if snapshot.author == Some(own.store) { LogIndex::ZERO } else { snapshot.at.index };
         let (log, needed) = (summary.last().index, snapshot.at.index.max(self.service.applied()));
         if needed > log.max(received) {
-            return Err(OpenError::LogBehind { log, needed });
+            return Err(OpenError::LogBehind { cluster: own.cluster.id(), log, needed });
         }
         summary.purge(snapshot.at);
         Ok(trial(own, &summary)?)
+    }
+
+    /// The only voter needs nobody's consent to move, so a copy of it would take over the other members.
+    fn check_address(&self, address: &str) -> Result<(), OpenError> {
+        let Some(Roster { members, contacts, .. }) = self.latest_roster()? else { return Ok(()) };
+        let Identity { cluster, id, .. } = self.log.identity;
+        let rules_others = steps::voters(&members) == [id] && members.ids().len() > 1;
+        match contacts.get(&id).filter(|it| rules_others && it.address != address) {
+            Some(listed) => invalid(format!(
+                "the only voter is listed at {:?}; run it there, or recover {:?}",
+                listed.address,
+                cluster.id()
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Until a leader has logged the list, a later start can correct its addresses, but not its ids.
@@ -191,6 +210,7 @@ impl<T: SnapshotStore, V: Service> Stores<T, V> {
         snapshot.require(stored)?;
         if state < summary.base.index {
             return Err(OpenError::SnapshotBehind {
+                cluster: own.cluster.id(),
                 snapshot: snapshot.at.index,
                 purged: summary.base.index,
             });

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_transport::ids::LogIndex;
+use synod_transport::ids::{LogIndex, NodeId};
 use synod_transport::net::Class;
-use synod_transport::replication::Command;
 use synod_transport::replication::replica::next_leader;
 use synod_transport::store::FileProbe;
 
@@ -35,7 +34,10 @@ impl Node {
 
     /// A leader hands over first, so that a deploy needs no election timeout.
     pub(crate) async fn stop(self: &Arc<Self>) {
-        if self.report().is_ok() {
+        if self.report().is_ok() && self.leaders_view().is_ok_and(|it| it.members.1.incoming().len() > 1) {
+            // A new leader needs a round of heartbeats to know its followers.
+            let round = self.options.consensus.heartbeat_interval.saturating_mul(3);
+            self.wait_while(round, || self.successor(LogIndex::ZERO).is_none()).await;
             if let Err(error) = self.hand_over(LogIndex::ZERO).await {
                 tracing::debug!("nobody has taken over the leadership: {error}");
             }
@@ -97,20 +99,18 @@ impl Node {
         }
     }
 
-    /// Transfers the leadership to a healthy voter that has applied this entry, if there is one.
     async fn hand_over(&self, applied: LogIndex) -> Result<(), CallError> {
-        let Ok(view) = self.leaders_view() else { return Ok(()) };
-        let successor = {
-            let state = self.state();
-            let presence = |id: &_| state.peers.all.get(id)?.presence();
-            let is_fit =
-                |id: &_| presence(id).is_some_and(|it| it.applied >= applied && it.problem.is_none());
-            next_leader(state.identity.id, view.caught_up().into_iter().filter(is_fit))
-        };
-        if successor.is_some() {
-            let timeout = self.options.consensus.election_timeout;
-            self.driver()?.command(Command::Transfer(successor), timeout).await?;
+        match self.successor(applied) {
+            Some(successor) => self.transfer(Some(successor)).await,
+            None => Ok(()),
         }
-        Ok(())
+    }
+
+    /// On a leader: a voter that has applied this entry, and isn't stalled.
+    fn successor(&self, applied: LogIndex) -> Option<NodeId> {
+        let state = self.state();
+        let presence = |id: &_| state.peers.all.get(id)?.presence();
+        let is_fit = |id: &_| presence(id).is_some_and(|it| it.applied >= applied && !it.is_stalled);
+        next_leader(state.identity.id, state.view.as_ref()?.caught_up().into_iter().filter(is_fit))
     }
 }

@@ -17,6 +17,7 @@ use tokio::time::{self, Instant};
 
 use crate::error::{CallError, OpenError};
 use crate::node::launch::Parts;
+use crate::node::message::MAX_FRAME_BYTES;
 use crate::node::observed::Observed;
 use crate::node::roster::{Edit, RosterHistory};
 use crate::node::runtime::{Answer, BoxFuture, Driver, Outcome, Report, Runtime};
@@ -55,6 +56,7 @@ where
     V: Service + Send + 'static,
 {
     let limits = synod_node::Options {
+        max_frame_bytes: MAX_FRAME_BYTES,
         snapshot_after_commands: options.snapshot_after_commands,
         snapshot_after_bytes: options.snapshot_after_bytes,
         ..synod_node::Options::default()
