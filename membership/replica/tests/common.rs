@@ -41,14 +41,14 @@ macro_rules! scenarios {
 }
 pub(crate) use scenarios;
 
-pub(crate) fn with_both_protocols(is_blocking: bool, scenario: impl AsyncFn(&mut World)) {
+pub(crate) fn with_both_protocols(is_blocking: bool, scenario: impl AsyncFnOnce(&mut World) + Copy) {
     for seed in 0..2 {
-        run(seed, is_blocking, &scenario);
+        run(seed, is_blocking, scenario);
     }
 }
 
 /// Odd seeds run Multi-Paxos.
-pub(crate) fn run<T>(seed: u64, is_blocking: bool, scenario: impl AsyncFn(&mut World) -> T) -> T {
+pub(crate) fn run<T>(seed: u64, is_blocking: bool, scenario: impl AsyncFnOnce(&mut World) -> T) -> T {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(!is_blocking).build();
     let (network, disks, acknowledged, refused) = Default::default();

@@ -9,7 +9,7 @@ use synod_replica::{Options, Start};
 use synod_transport::ids::NodeId;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::common::disk::{Disk, Image};
+use crate::common::disk::{Disk, Image, Journal};
 use crate::common::{ABC, Address, World, assert_says, founders, others, with_both_protocols};
 
 /// <https://github.com/databendlabs/openraft/issues/1535>
@@ -227,7 +227,7 @@ fn a_read_outlasts_a_hanging_leader() {
         bootstrap(world, &ABC).await;
         let leader = world.leader(&ABC).await;
         world.network().isolated.insert(leader);
-        world.node(others(leader)[0]).read(|it| it.numbers()).await.unwrap();
+        world.node(others(leader)[0]).read(Journal::numbers).await.unwrap();
     });
 }
 

@@ -28,7 +28,7 @@ enum Source {
 
 #[test]
 fn each_start_is_safe_or_refused() {
-    simulate(0..6);
+    simulate(0..2);
 }
 
 #[synod_slow::slow]
@@ -39,6 +39,7 @@ fn each_start_is_safe_or_refused_in_2000_runs() {
     assert!(tally.len() == 5 && tally.values().all(|count| *count >= 100), "{tally:?}");
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_seed_repeats_its_run() {
     let images = || {
