@@ -152,6 +152,10 @@ impl World {
     /// Makes an empty node a voter.
     pub(crate) async fn grow(&mut self, via: Address, address: Address) {
         self.open_on(address, Image::default(), Start::Join).await.unwrap();
+        self.enrol(via, address).await;
+    }
+
+    pub(crate) async fn enrol(&self, via: Address, address: Address) {
         let id = self.insist(via, async |node| node.add(address).await).await;
         self.insist(via, async |node| node.promote(id).await).await;
     }

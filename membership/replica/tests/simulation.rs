@@ -123,6 +123,7 @@ async fn episode(world: &mut World, victim: Address, foreign: &Image) -> &'stati
         }
     }
     world.network().isolated.clear();
+    let is_waiting = opened.is_ok() && world.node(victim).status().id.is_none();
     let outcome = match opened {
         Err(_) => "refused",
         Ok(now) if (now.cluster, now.id) != (before.cluster, before.id) => "kept out",
@@ -133,7 +134,8 @@ async fn episode(world: &mut World, victim: Address, foreign: &Image) -> &'stati
         world.open_on(victim, own, founders(&[victim])).await.unwrap();
     } else {
         world.insist(witness, async |node| node.remove(before.id.unwrap()).await).await;
-        world.grow(witness, victim).await;
+        // Stores that have passed for new ones must be fit to join as they are.
+        if is_waiting { world.enrol(witness, victim).await } else { world.grow(witness, victim).await }
     }
     outcome
 }
