@@ -8,6 +8,7 @@ use std::{io, thread};
 
 use bytes::Bytes;
 use synod_blocking::{CallError as DriverError, Control, Node};
+use synod_transport::machine::Machine;
 use synod_transport::replication::{Command, ReplicatedLog};
 use synod_transport::service::Service;
 use synod_transport::store::SnapshotStore;
@@ -28,9 +29,9 @@ pub(super) struct Threads<S> {
 /// Has the driver while it runs.
 pub(super) struct Slot<V>(RwLock<Option<Node<V>>>);
 
-struct Running<L: ReplicatedLog<RosterHistory>, V> {
+struct Running<M: Machine, V> {
     slot: Arc<Slot<V>>,
-    control: Control<Observed<L>>,
+    control: Control<M>,
 }
 
 /// Starts the driver, and puts it into `slot`.
@@ -108,7 +109,9 @@ impl<S: Fn(String, Bytes, Duration) -> io::Result<Bytes> + Send + Sync> Runtime 
     }
 }
 
-impl<L: ReplicatedLog<RosterHistory> + 'static, V: Service + Send + 'static> Driver for Running<L, V> {
+impl<L: ReplicatedLog<RosterHistory> + 'static, V: Service + Send + 'static> Driver
+    for Running<Observed<L>, V>
+{
     fn propose(&self, command: Bytes, timeout: Duration) -> Outcome<'_, Bytes> {
         Box::pin(async move { self.slot.with(|node| node.propose(command, timeout)) })
     }

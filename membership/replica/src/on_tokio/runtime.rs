@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_node::{CommandError, Consistency, Control, Handle, ProposeError};
 use synod_transport::host::Host;
-use synod_transport::machine::Refusal;
+use synod_transport::machine::{Machine, Refusal};
 use synod_transport::replication::{Command, ReplicatedLog};
 use synod_transport::service::Service;
 use synod_transport::store::SnapshotStore;
@@ -31,9 +31,9 @@ pub(super) struct Tokio<S> {
     is_simulated: bool,
 }
 
-struct Running<L: ReplicatedLog<RosterHistory>, V> {
+struct Running<M: Machine, V> {
     handle: Handle<V>,
-    control: Control<Observed<L>>,
+    control: Control<M>,
     /// Closes once the driver's task has dropped everything.
     task: watch::Sender<()>,
 }
@@ -122,7 +122,7 @@ where
     }
 }
 
-impl<L: ReplicatedLog<RosterHistory>, V: 'static> Driver for Running<L, V> {
+impl<L: ReplicatedLog<RosterHistory>, V: 'static> Driver for Running<Observed<L>, V> {
     fn propose(&self, command: Bytes, timeout: Duration) -> Outcome<'_, Bytes> {
         Box::pin(async move {
             let outcome = time::timeout(timeout, self.handle.propose(command)).await;
