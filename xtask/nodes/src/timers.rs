@@ -103,12 +103,19 @@ async fn accidents(cluster: &mut Cluster<Alarms>, rng: &mut Rng) -> Result<()> {
     for _ in 0..ACCIDENTS {
         sleep(Duration::from_millis(rng.below(1500))).await;
         let at = if rng.below(2) == 0 { cluster.leader().await } else { usize::from(rng.below(2) == 0) };
-        let pause = sleep(Duration::from_millis(rng.below(2500)));
+        let duration = Duration::from_millis(rng.below(2500));
+        let pause = sleep(duration);
         let name = match rng.below(7) {
-            0 | 1 => {
+            kind @ (0 | 1) => {
+                if kind == 1 {
+                    // The node falls behind first, so that its errors can hit the restore of a snapshot.
+                    cluster.network(at).isolate();
+                    sleep(Duration::from_secs(2)).await;
+                    cluster.network(at).heal();
+                }
                 let failing = [at, (at + usize::from(rng.below(2) == 0)) % NODES];
                 Oracle::with(|it| it.failing = failing.to_vec());
-                pause.await;
+                sleep(duration).await;
                 Oracle::with(|it| it.failing.clear());
                 "local errors"
             }
