@@ -204,7 +204,7 @@ impl<H: ConfigurationHistory> Raft<H> {
             gave_up_lease: false,
             change: None,
         }));
-        self.replica.append(&Runs::one(self.term(), 1), Body::Blank, 0, effects);
+        self.replica.append(&Runs::one(self.ballot.term, 1), Body::Blank, 0, effects);
         self.advance_commit(effects);
         self.replicate(effects);
     }

@@ -78,7 +78,8 @@ impl<H: ConfigurationHistory> Raft<H> {
 
     /// Makes the next step of a change, now that the previous one is committed, or reports that it is done.
     pub(crate) fn continue_change(&mut self, effects: &mut EffectsOf<H>) {
-        let next = self.replica.history.committed(self.replica.commit);
+        let commit = self.replica.commit;
+        let next = self.replica.history.committed(commit);
         let State::Leader(leader) = &mut self.state else { return };
         if leader.transfer.is_some() {
             return;

@@ -191,7 +191,8 @@ impl<H: ConfigurationHistory> Raft<H> {
         let term = self.term();
         match self.replica.accept(term, entries, configuration, effects)? {
             Merged::Through(matched) => {
-                self.replica.commit_through(commit.min(matched));
+                let committed = commit.min(matched);
+                self.replica.commit_through(committed);
                 self.replica.acknowledge(matched, from, Message::Appended { term, matched }, effects);
             }
             Merged::Purged => {

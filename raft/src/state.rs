@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_transport::ids::{LogIndex, NodeId, Tag, Term};
 use synod_transport::machine::{Effects, Event, Fatal, Refusal, Role};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, QuorumSystem, Situation, Static};
-use synod_transport::replication::replica::{Followers, Questions, Replica};
+use synod_transport::replication::replica::{Followers, Participant, Questions};
 use synod_transport::replication::{
     Arrival, Config, ConfigError, DiskLatency, Failover, News, ReplicatedLog, RestoreError, TermLog,
 };
@@ -39,7 +39,7 @@ pub(crate) type EffectsOf<H> = Effects<MessageOf<H>, NewsOf<H>>;
 pub struct Raft<H = Static> {
     pub(crate) config: Config,
     pub(crate) ballot: Ballot,
-    pub(crate) replica: Replica<H>,
+    pub(crate) replica: Participant<H>,
     /// Numbers the questions that this node asks before it reads.
     pub(crate) questions: Questions,
     /// Who has sent the snapshot that this node is receiving, and in which term.
@@ -146,7 +146,7 @@ impl<H: ConfigurationHistory> Raft<H> {
     /// # Errors
     /// When the settings are invalid, or the store contains something that this crate did not write.
     pub fn new(config: Config, history: H, stored: &LogSummary) -> Result<Self, RestoreError> {
-        let replica = Replica::restore(&config, history, stored)?;
+        let replica = Participant::restore(&config, history, stored)?;
         let (log, quorum) = (&replica.log, replica.history.quorum());
         if !quorum.voters().is_empty() && !quorum.election_safe() {
             return Err(ConfigError::UnsafeElections.into());

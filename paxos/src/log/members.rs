@@ -68,7 +68,8 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
 
     /// Makes the next step of a change, now that the previous one is decided, or reports that it is done.
     pub(super) fn continue_change(&mut self, effects: &mut EffectsOf<H>) {
-        let next = self.replica.history.committed(self.replica.commit);
+        let commit = self.replica.commit;
+        let next = self.replica.history.committed(commit);
         let is_decided = self.replica.latest_configuration().is_none_or(|at| at.index <= self.replica.commit);
         let State::Leading(leader) = &mut self.state else { return };
         if leader.transfer.is_some() {

@@ -8,7 +8,7 @@ use synod_transport::machine::{Effects, Event, Fatal, Refusal, Role};
 use synod_transport::quorum::{
     ConfigurationHistory, NodeSet, Phase, QuorumSystem, Situation, Static, Verdict,
 };
-use synod_transport::replication::replica::{Followers, Questions, Replica};
+use synod_transport::replication::replica::{Followers, Participant, Questions};
 use synod_transport::replication::{
     Arrival, Config, ConfigError, DiskLatency, Failover, LossDetector, News, ReplicatedLog, RestoreError,
     Retransmission, TermLog,
@@ -31,7 +31,7 @@ pub struct MultiPaxos<H = Static> {
     pub(super) config: Config,
     /// This node accepts nothing with a lower ballot.
     pub(super) promised: Ballot,
-    pub(super) replica: Replica<H>,
+    pub(super) replica: Participant<H>,
     /// Numbers the questions that this node asks before it reads.
     pub(super) questions: Questions,
     /// Who has sent the snapshot that this node is receiving, and in which ballot.
@@ -156,7 +156,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     /// # Errors
     /// When the settings are invalid, or the store contains something that this crate did not write.
     pub fn new(config: Config, history: H, stored: &LogSummary) -> Result<Self, RestoreError> {
-        let replica = Replica::restore(&config, history, stored)?;
+        let replica = Participant::restore(&config, history, stored)?;
         let log = &replica.log;
         if Ballot::ZERO.next(config.id).is_none() {
             return Err(ConfigError::IdTooLarge(config.id).into());

@@ -14,6 +14,6 @@ mod snapshots;
 
 pub use followers::{Followers, Part};
 pub use log::{Merged, Replica};
-pub use members::next_leader;
+pub use members::{Participant, next_leader};
 pub use questions::Questions;
 pub use snapshots::{Received, check_term};

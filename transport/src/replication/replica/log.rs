@@ -4,10 +4,9 @@ use super::questions::Questions;
 use crate::ids::{LogIndex, NodeId, Position, Tag, Term, WriteId};
 use crate::log::{Runs, Span};
 use crate::machine::{Effects, Event, Fatal, Message as _, Refusal};
-use crate::quorum::{ConfigurationHistory, QuorumSystem};
+use crate::quorum::ConfigurationHistory;
 use crate::replication::{self, Config, News, RestoreError, TermLog, Writes};
 use crate::store::{Append, Body, HardState, LogSummary, SnapshotMeta, Write};
-use crate::time::Instant;
 use crate::wire::Writer;
 
 /// A node's copy of the log, without payloads.
@@ -27,12 +26,6 @@ pub struct Replica<H> {
     pub receiving: Option<(SnapshotMeta, u64)>,
     /// The entry with the last configuration reported to the caller.
     pub reported_members: Option<Position>,
-    /// Whether the history begins with the caller's founders, although purged entries may have replaced them.
-    pub lacks_snapshot_members: bool,
-    /// Whether the caller has asked for an election while the members were unknown.
-    pub owes_campaign: bool,
-    /// The request for a change that a later leader has to complete, and when to stop waiting for that.
-    pub handed_over: Option<(Tag, Instant)>,
 }
 
 /// What became of entries that another node has sent.
@@ -52,10 +45,6 @@ impl<H: ConfigurationHistory> Replica<H> {
     /// # Errors
     /// As [`replication::restore`].
     pub fn restore(config: &Config, mut history: H, stored: &LogSummary) -> Result<Self, RestoreError> {
-        let is_joining = history.quorum().voters().is_empty();
-        let lacks_snapshot_members = stored.base.index > LogIndex::ZERO
-            && history.at(stored.base.index).map_or(is_joining, |(at, _)| at == Position::ZERO)
-            && stored.configurations.iter().all(|(at, _)| at.index > stored.base.index);
         let log = replication::restore(config, &mut history, stored)?;
         Ok(Self {
             history,
@@ -65,9 +54,6 @@ impl<H: ConfigurationHistory> Replica<H> {
             snapshot: None,
             receiving: None,
             reported_members: None,
-            lacks_snapshot_members,
-            owes_campaign: false,
-            handed_over: None,
         })
     }
 
@@ -287,11 +273,6 @@ impl<H: ConfigurationHistory> Replica<H> {
         self.history.at(self.log.last().index).map(|(at, _)| at)
     }
 
-    /// Whether only a snapshot that the driver has yet to report has the members. No quorum counts till then.
-    pub fn awaits_members(&self) -> bool {
-        self.lacks_snapshot_members && self.latest_configuration().is_none_or(|at| at == Position::ZERO)
-    }
-
     /// Ends a step: reports what may be applied.
     #[inline]
     pub fn report_commit<M, N>(&self, effects: &mut Effects<M, N>) {
@@ -302,7 +283,7 @@ impl<H: ConfigurationHistory> Replica<H> {
     #[inline]
     pub fn report_members<M>(&mut self, effects: &mut Effects<M, News<H::Configuration, H::Refusal>>) {
         let Some((at, configuration)) = self.history.at(self.log.last().index) else { return };
-        if self.reported_members != Some(at) && !self.awaits_members() {
+        if self.reported_members != Some(at) {
             self.reported_members = Some(at);
             effects.report(None, News::Members { at, configuration: configuration.clone() });
         }

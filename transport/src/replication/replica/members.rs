@@ -1,10 +1,14 @@
 //! What a node knows about its members after a restart, and about its change after it has stopped leading.
 
+use core::ops::{Deref, DerefMut};
+
 use super::log::Replica;
+use super::snapshots::stored_members;
 use crate::ids::{LogIndex, NodeId, Position, Tag};
-use crate::machine::{Effects, Event, Refusal};
+use crate::machine::{Effects, Event, Fatal, Refusal};
 use crate::quorum::{ConfigurationHistory, QuorumSystem, Situation};
-use crate::replication::{Config, News};
+use crate::replication::{Config, News, RestoreError};
+use crate::store::{LogSummary, SnapshotMeta};
 use crate::time::Instant;
 
 /// How many election timeouts a former leader waits for the end of its change: enough for two elections.
@@ -16,7 +20,90 @@ pub fn next_leader(own: NodeId, candidates: impl IntoIterator<Item = NodeId>) ->
     candidates.into_iter().filter(|id| *id != own).min_by_key(|id| (*id < own, *id))
 }
 
-impl<H: ConfigurationHistory> Replica<H> {
+/// A [`Replica`] with what it still has to learn about its members. That type is released, and can't get
+/// further fields.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Participant<H> {
+    replica: Replica<H>,
+    /// Whether the history begins with the caller's founders, although purged entries may have replaced them.
+    lacks_snapshot_members: bool,
+    /// Whether the caller has asked for an election while the members were unknown.
+    pub owes_campaign: bool,
+    /// The request for a change that a later leader has to complete, and when to stop waiting for that.
+    pub handed_over: Option<(Tag, Instant)>,
+}
+
+impl<H> Deref for Participant<H> {
+    type Target = Replica<H>;
+
+    #[inline(always)]
+    fn deref(&self) -> &Replica<H> {
+        &self.replica
+    }
+}
+
+impl<H> DerefMut for Participant<H> {
+    #[inline(always)]
+    fn deref_mut(&mut self) -> &mut Replica<H> {
+        &mut self.replica
+    }
+}
+
+impl<H: ConfigurationHistory> Participant<H> {
+    /// Like [`Replica::restore`].
+    pub fn restore(config: &Config, history: H, stored: &LogSummary) -> Result<Self, RestoreError> {
+        let is_joining = history.quorum().voters().is_empty();
+        let lacks_snapshot_members = stored.base.index > LogIndex::ZERO
+            && history.at(stored.base.index).map_or(is_joining, |(at, _)| at == Position::ZERO)
+            && stored.configurations.iter().all(|(at, _)| at.index > stored.base.index);
+        let replica = Replica::restore(config, history, stored)?;
+        Ok(Self { replica, lacks_snapshot_members, owes_campaign: false, handed_over: None })
+    }
+
+    /// Whether only a snapshot that the driver has yet to report has the members. No quorum counts till then.
+    pub fn awaits_members(&self) -> bool {
+        self.lacks_snapshot_members && self.latest_configuration().is_none_or(|at| at == Position::ZERO)
+    }
+
+    /// Like [`Replica::report_members`], once they are known.
+    #[inline]
+    pub fn report_members<M>(&mut self, effects: &mut Effects<M, News<H::Configuration, H::Refusal>>) {
+        if !self.awaits_members() {
+            self.replica.report_members(effects);
+        }
+    }
+
+    /// Like [`Replica::snapshot_stored`], and takes the members that the log has lost from the snapshot.
+    pub fn snapshot_stored<M, N>(
+        &mut self,
+        snapshot: SnapshotMeta,
+        config: &Config,
+        effects: &mut Effects<M, N>,
+    ) -> Result<bool, Fatal> {
+        if self.lacks_snapshot_members && snapshot.at.index >= self.log.base().index {
+            self.adopt_members(&snapshot)?;
+        }
+        self.replica.snapshot_stored(snapshot, config, effects)
+    }
+
+    /// Replaces the caller's founders by the snapshot's configuration, if its entry is purged.
+    fn adopt_members(&mut self, snapshot: &SnapshotMeta) -> Result<(), Fatal> {
+        let (base, mut end) = (self.log.base().index, self.log.last().index);
+        self.lacks_snapshot_members = false;
+        let purged = stored_members::<H>(snapshot)?.filter(|(at, _)| at.index <= base);
+        let Some((at, first)) = purged else { return Ok(()) };
+        let mut later = Vec::new();
+        while let Some((at, configuration)) = self.history.at(end).filter(|(at, _)| at.index > base) {
+            later.push((at, configuration.clone()));
+            end = at.index.previous();
+        }
+        self.history.installed(at, first);
+        later.into_iter().rev().for_each(|(at, configuration)| self.history.appended(at, configuration));
+        // Ignore the result: a leader calls `committed` again when it continues a membership change.
+        let _ = self.replica.history.committed(self.replica.commit);
+        Ok(())
+    }
+
     /// The live, caught-up voter to which a resigning leader transfers its leadership.
     pub fn next_leader(&self, now: &Situation) -> Option<NodeId> {
         let ready = now.live.and(now.caught_up).and(self.history.quorum().voters());
@@ -62,7 +149,7 @@ impl<H: ConfigurationHistory> Replica<H> {
     ) {
         let Some((tag, until)) = self.handed_over else { return };
         let is_committed = self.latest_configuration().unwrap_or(Position::ZERO).index <= self.commit;
-        if is_committed && self.history.committed(self.commit).is_none() {
+        if is_committed && self.replica.history.committed(self.replica.commit).is_none() {
             effects.report(Some(tag), News::Changed);
         } else if now >= until {
             effects.events.push(Event::Refused { tag, reason: Refusal::Unknown });

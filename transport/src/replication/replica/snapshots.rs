@@ -91,9 +91,6 @@ impl<H: ConfigurationHistory> Replica<H> {
         effects: &mut Effects<M, N>,
     ) -> Result<bool, Fatal> {
         let at = snapshot.at;
-        if self.lacks_snapshot_members && at.index >= self.log.base().index {
-            self.adopt_members(&snapshot)?;
-        }
         if self.is_replaced_by(&snapshot) {
             self.install(&snapshot, effects)?;
         } else if at.index > self.log.base().index {
@@ -109,24 +106,6 @@ impl<H: ConfigurationHistory> Replica<H> {
             self.snapshot = Some(snapshot);
         }
         Ok(self.receiving.take_if(|(receiving, _)| receiving.at.index <= at.index).is_some())
-    }
-
-    /// Replaces the caller's founders by the snapshot's configuration, if its entry is purged.
-    fn adopt_members(&mut self, snapshot: &SnapshotMeta) -> Result<(), Fatal> {
-        let (base, mut end) = (self.log.base().index, self.log.last().index);
-        self.lacks_snapshot_members = false;
-        let purged = stored_members::<H>(snapshot)?.filter(|(at, _)| at.index <= base);
-        let Some((at, first)) = purged else { return Ok(()) };
-        let mut later = Vec::new();
-        while let Some((at, configuration)) = self.history.at(end).filter(|(at, _)| at.index > base) {
-            later.push((at, configuration.clone()));
-            end = at.index.previous();
-        }
-        self.history.installed(at, first);
-        later.into_iter().rev().for_each(|(at, configuration)| self.history.appended(at, configuration));
-        // Ignore the result: a leader calls `committed` again when it continues a membership change.
-        let _ = self.history.committed(self.commit);
-        Ok(())
     }
 
     /// Purges the log up to this index, except for the newest entries, which slow followers may still need.
@@ -166,7 +145,7 @@ pub fn check_term(snapshot: &SnapshotMeta, term: Term) -> Result<(), Fatal> {
     require(snapshot.at.term <= term, rule)
 }
 
-fn stored_members<H: ConfigurationHistory>(
+pub(super) fn stored_members<H: ConfigurationHistory>(
     snapshot: &SnapshotMeta,
 ) -> Result<Option<(Position, H::Configuration)>, Fatal> {
     members_in::<H>(snapshot).map_err(|_| Fatal("a stored snapshot contains a valid configuration"))
