@@ -190,6 +190,9 @@ proptest! {
 
 #[test]
 fn the_error_for_a_skipped_id_states_the_rule_and_a_usable_id() {
-    let text = ChangeError::IdTaken { id: node(2), next: node(4) }.to_string();
+    let mut leader = Leader::of(1..=1, []);
+    leader.complete(add(3, 3)).unwrap();
+    let text = leader.change(add(2, 2)).unwrap_err().to_string();
     assert!(text.contains("ids must increase") && text.contains("use 4"), "{text}");
+    leader.complete(add(4, 2)).unwrap();
 }

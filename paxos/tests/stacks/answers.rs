@@ -8,7 +8,7 @@ use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, Position, Tag};
 use synod_transport::machine::{Event, Refusal, Role};
 use synod_transport::replication::{Command, Config, News};
-use synod_transport::store::{LogSummary, MemLogStore};
+use synod_transport::store::{LogStore, LogSummary, MemLogStore, SnapshotMeta};
 use synod_transport::time::Instant;
 
 use super::common::{Protocol, history, set_voters};
@@ -23,6 +23,7 @@ with_both_protocols!(
     a_change_that_commits_during_a_transfer_is_confirmed,
     a_transfer_that_times_out_is_busy,
     a_leader_resigns_to_the_next_live_voter,
+    a_leader_steps_down_only_for_a_snapshot_that_replaces_its_log,
 );
 
 fn a_change_that_replaces_the_leader_is_confirmed_once_it_is_complete<L: Protocol>() {
@@ -76,6 +77,16 @@ fn a_leader_resigns_to_the_next_live_voter<L: Protocol>() {
         assert_eq!(cluster.hosts[0].machine().resignation(), Some(Command::Transfer(Some(id(successor)))));
         assert_eq!(cluster.hosts[successor].machine().resignation(), None);
         cluster.down.insert(successor);
+    }
+}
+
+fn a_leader_steps_down_only_for_a_snapshot_that_replaces_its_log<L: Protocol>() {
+    let mut cluster = led::<L>();
+    let last = cluster.hosts[0].store().summary().last();
+    for (index, role) in [(last.index, Role::Leader), (last.index.next(), Role::Follower)] {
+        let snapshot = SnapshotMeta { at: Position { index, ..last }, ..SnapshotMeta::default() };
+        cluster.act(0, |host, now| host.snapshot_stored(now, snapshot, 0)).unwrap();
+        assert_eq!(cluster.hosts[0].machine().role(), role);
     }
 }
 

@@ -182,6 +182,26 @@ async fn a_counter_counts_on_during_its_snapshot_and_after_its_restoration() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_snapshot_right_after_the_start_has_the_members_of_the_last_one() {
+    let (at, configuration) = (Position::new(4, 1), Some((Position::new(4, 1), bytes("members"))));
+    let (mut snapshots, last) = (Shared::new(), SnapshotMeta { at, configuration, ..Default::default() });
+    synod_node::saving::save(&mut snapshots, last.clone(), Box::new(|out| out.write_all(&[0; 8]))).unwrap();
+    let (applied, gate) = (LogIndex::new(3), Arc::new(Mutex::new(mpsc::channel().1)));
+    let disk = Disk::new(log(None, entries(4, 3).1));
+    let host = Host::new(Toy::restored(&disk.summary()), disk.clone(), applied);
+    let service = Counter { applied, count: 3, restored: None, gate };
+    let (handle, driver) = synod_node::start(host, Hub::default().join(1), service, Options::default());
+    // The machine hears of the last snapshot only once the log has room.
+    disk.with(|disk| disk.full = true);
+    tokio::spawn(driver.with_snapshots(snapshots).without_threads().run());
+    let next = tokio::spawn(async move { handle.snapshot().await });
+    yield_often().await;
+    disk.with(|disk| disk.full = false);
+    let next = promptly(next).await.unwrap().unwrap();
+    assert_eq!((next.at.index, next.configuration), (applied, last.configuration));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_damaged_snapshot_stops_the_node_when_it_starts() {
     let mut snapshots = Shared::with(Position::new(1, 5), &[7; 8]);
     snapshots.1 = true;

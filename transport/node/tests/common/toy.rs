@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term, WriteId};
 use synod_transport::log::{Runs, Span};
 use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Message, Refusal, Role};
@@ -264,6 +265,10 @@ impl Machine for Toy {
 
     fn id(&self) -> NodeId {
         self.id
+    }
+
+    fn configuration_at(&self, _: LogIndex) -> Option<(Position, Bytes)> {
+        self.snapshot.configuration.clone()
     }
 
     fn step(
