@@ -41,6 +41,9 @@ struct Cli {
     scenario: Option<Task>,
     #[command(flatten)]
     options: Options,
+    /// Run only `smoke`, unless a scenario is named.
+    #[arg(long, global = true)]
+    sample: bool,
 }
 
 #[derive(Subcommand)]
@@ -92,14 +95,14 @@ fn main() -> ExitCode {
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     xtask::finish(match cli.scenario.as_ref().zip(matches.subcommand_name()) {
         Some((task, name)) => execute(name, task.scenario(), cli.options),
-        None => run_all(),
+        None => run_all(if cli.sample { &["smoke"] } else { ACCEPTANCE }),
     })
 }
 
-/// Repeats the command line for each acceptance scenario.
-fn run_all() -> Result<Verdict> {
+/// Repeats the command line for each scenario.
+fn run_all(scenarios: &[&str]) -> Result<Verdict> {
     let mut failed = Vec::new();
-    for name in ACCEPTANCE {
+    for name in scenarios {
         println!("== {name}");
         let mut command = Command::new(std::env::current_exe()?);
         let status = command.arg(name).args(std::env::args_os().skip(1)).status();
