@@ -41,7 +41,11 @@ pub(crate) fn render(
     if !svg.is_empty() {
         block += &format!("![Chart of the benchmark {name}](charts/{name}.svg)\n\n");
     }
-    Ok((format!("{before}{start}\n\n{block}*{}; {}.*\n\n{end}{after}", run.host, run.compiler), svg))
+    let host = format!("{}; {}.", run.host, run.compiler);
+    if !before.split("<!--").next().is_some_and(|introduction| introduction.contains(&host)) {
+        block += &format!("*{host}*\n\n");
+    }
+    Ok((format!("{before}{start}\n\n{block}{end}{after}"), svg))
 }
 
 fn table(lines: &str, figures: &[Figure], svg: &mut String) -> Result<String> {

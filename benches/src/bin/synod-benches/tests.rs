@@ -62,6 +62,19 @@ fn a_block_is_replaced_only_by_a_whole_and_real_run() {
 }
 
 #[test]
+fn a_block_names_its_host_unless_the_introduction_does() {
+    let mut all = [figure("a", 6.0, None)];
+    all[0].run = Some(Run { host: "laptop".to_owned(), compiler: "rustc".to_owned(), ..Run::default() });
+    for (before, count) in
+        [("laptop; rustc.", 1), ("server; rustc.", 1), ("<!-- bench y -->laptop; rustc.", 2)]
+    {
+        let old = format!("{before}<!-- bench x --><!-- end -->");
+        let (new, _) = page::render(&old, "x | a\nt | b | time", "x", &all).unwrap();
+        assert_eq!(new.matches("laptop").count(), count, "{new}");
+    }
+}
+
+#[test]
 fn the_file_of_the_baseline_is_replaced_only_by_new_figures() {
     let path = std::env::temp_dir().join(format!("synod-bench-{}.ndjson", std::process::id()));
     let old = r#"{"bench":"b","implementation":"a","parameters":{},"metric":"m","value":null,"unit":"ns"}"#;
