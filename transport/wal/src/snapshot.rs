@@ -305,6 +305,8 @@ impl SnapshotStore for FileSnapshotStore {
 
     fn begin(&mut self, at: Position) -> Result<(), StoreError> {
         self.check_alive()?;
+        // Close the unfinished snapshot. Windows may keep the name of a deleted file while it is open.
+        self.incoming = None;
         let created = self.files.create(&self.temporary(), 0);
         let created = if self.closes_files { created.map_err(failed_open) } else { created };
         let file = created.map_err(|error| self.fail_incoming(&error))?;
