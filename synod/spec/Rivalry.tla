@@ -1,60 +1,114 @@
 -------------------------------- MODULE Rivalry --------------------------------
-(* Clusters that run at the same time: an original, one that was restored from its backup, and an unrelated one.   *)
-(*                                                                                                                 *)
-(* Each cluster is one process here. A cluster calls the addresses of its unreachable members, and also the other  *)
-(* addresses in its list of peers.  Its claim says since when it has been serving, and may arrive arbitrarily late. *)
-(* Of two related clusters, the one that has begun to serve later stops.                                           *)
-EXTENDS Integers
+(* An operator restores or recovers hosts while nodes of earlier clusters may return. A cluster stops for a later one
+   only if that was started on the host of a current member.
 
-CONSTANTS MaxStarts
+   A partition is any choice of the nodes that answer. A node may have missed its cluster's latest change of the
+   members, but no earlier one. *)
+EXTENDS Integers, FiniteSets
 
-Related == {"original", "restored"}
-Clusters == Related \cup {"unrelated"}
-Down == 0
+CONSTANTS N, MaxRestores, MaxChanges,
+          Release5  \* the clusters that run release 5
 
-VARIABLES
-    isTrial,    \* whether the restored cluster runs on other hosts, and has no list with nodes of both
-    starts,     \* stands for the time
-    since,      \* per cluster: when it has begun to serve, or Down
-    claims,     \* the claims on their way
-    yielded     \* for the invariants: who has stopped for whom, with the times of both
+Hosts == 1..N
+Original == 0
+Clusters == Original..MaxRestores  \* in the order of their creation, and so of their log indexes
+None == -1
 
-vars == <<isTrial, starts, since, claims, yielded>>
+VARIABLES node,     \* per host: its cluster, the members that it knows, whether it runs, and for whom it has stopped
+          members,  \* per cluster: the committed members
+          host,     \* per cluster: where it was restored
+          changes,
+          stops     \* for the invariants: who has stopped for whom, and whether that had replaced a member
 
-\* The rules that the planted faults replace.
-AreRelated(a, b) == {a, b} = Related
-Loses(own, other) == other < own
-Heeds(receiver) == ~isTrial \/ receiver # "original"
+vars == <<node, members, host, changes, stops>>
 
-Init == isTrial \in BOOLEAN /\ starts = 0 /\ since = [c \in Clusters |-> Down] /\ claims = {} /\ yielded = {}
+Node(c, view) == [cluster |-> c, view |-> view, runs |-> FALSE, lostTo |-> None]
+Running(c) == {h \in Hosts : node[h].runs /\ node[h].cluster = c}
+IsMajority(some, all) == 2 * Cardinality(some \cap all) > Cardinality(all)
 
-Start(c) ==
-    /\ since[c] = Down /\ starts < MaxStarts
-    /\ starts' = starts + 1 /\ since' = [since EXCEPT ![c] = starts']
-    /\ UNCHANGED <<isTrial, claims, yielded>>
+---------------------------------------------------------------------------------
+(* The rules. RivalryFaults has a wrong version of each. *)
 
-Crash(c) == since' = [since EXCEPT ![c] = Down] /\ UNCHANGED <<isTrial, starts, claims, yielded>>
+IsLater(new, old) == new > old
+IsMember(g, h) == g \in node[h].view
+IsCurrent(silent, remaining) == ~IsMajority(silent, remaining)
+HeedsServingTime == FALSE
+(* A host that runs without data says so, also with `join_only`. *)
+IsDiscarded(c) == node[host[c]].runs /\ node[host[c]].cluster # c
 
-\* A call and its answer each carry a claim.
-Claim(from, to) ==
-    /\ from # to /\ since[from] # Down /\ AreRelated(from, to)
-    /\ claims' = claims \cup {[from |-> from, to |-> to, since |-> since[from]]}
-    /\ UNCHANGED <<isTrial, starts, since, yielded>>
+---------------------------------------------------------------------------------
 
-Yield(claim) ==
-    /\ since[claim.to] # Down /\ Heeds(claim.to) /\ Loses(since[claim.to], claim.since)
-    /\ since' = [since EXCEPT ![claim.to] = Down]
-    /\ yielded' = yielded \cup {[claim |-> claim, since |-> since[claim.to]]}
-    /\ UNCHANGED <<isTrial, starts, claims>>
+Init ==
+    /\ node = [h \in Hosts |-> Node(Original, Hosts)]
+    /\ members = [c \in Clusters |-> IF c = Original THEN Hosts ELSE {}]
+    /\ host = [c \in Clusters |-> None] /\ changes = 0 /\ stops = {}
 
-Next ==
-    \/ \E c \in Clusters : Start(c) \/ Crash(c) \/ \E other \in Clusters : Claim(c, other)
-    \/ \E claim \in claims : Yield(claim)
+Start(h) ==
+    /\ ~node[h].runs /\ (node[h].lostTo # None => IsDiscarded(node[h].lostTo))
+    /\ node' = [node EXCEPT ![h].runs = TRUE, ![h].lostTo = None]
+    /\ UNCHANGED <<members, host, changes, stops>>
+
+Crash(h) == node' = [node EXCEPT ![h].runs = FALSE] /\ UNCHANGED <<members, host, changes, stops>>
+
+Restore(h, c) ==
+    /\ c # Original /\ members[c] = {} /\ members[c - 1] # {} /\ ~node[h].runs
+    /\ node' = [node EXCEPT ![h] = Node(c, {h})]
+    /\ members' = [members EXCEPT ![c] = {h}] /\ host' = [host EXCEPT ![c] = h]
+    /\ UNCHANGED <<changes, stops>>
+
+(* The stopped host h gets this data, and the running nodes of c commit the new members. *)
+Change(c, new, h, data) ==
+    /\ changes < MaxChanges /\ ~node[h].runs /\ Running(c) # {}
+    /\ \A g \in Hosts : node[g].cluster = c => node[g].view = members[c]
+    /\ node' = [g \in Hosts |-> IF g = h THEN data ELSE IF g \in Running(c) THEN [node[g] EXCEPT !.view = new] ELSE node[g]]
+    /\ members' = [members EXCEPT ![c] = new] /\ changes' = changes + 1
+    /\ UNCHANGED <<host, stops>>
+
+Join(h, c) == node[h].cluster # c /\ Change(c, members[c] \cup {h}, h, Node(c, members[c] \cup {h}))
+Remove(h, c) == h \in members[c] /\ IsMajority(Running(c), members[c] \ {h}) /\ Change(c, members[c] \ {h}, h, Node(None, {}))
+Wipe(h) ==
+    /\ changes < MaxChanges /\ \E stop \in stops : stop.for = node[h].cluster
+    /\ node' = [node EXCEPT ![h] = Node(None, {})] /\ changes' = changes + 1
+    /\ UNCHANGED <<members, host, stops>>
+
+Stop(h, c) ==
+    /\ node' = [node EXCEPT ![h].runs = FALSE, ![h].lostTo = IF c = Original THEN None ELSE c]
+    /\ stops' = stops \cup {[of |-> node[h].cluster, for |-> c, replaced |-> host[c] \in members[node[h].cluster]]}
+    /\ UNCHANGED <<members, host, changes>>
+
+(* Node h dials a missing member and finds the cluster c. A node of release 5 doesn't ask its other members. *)
+Meet(h, c) ==
+    LET own == node[h].cluster
+        remaining == node[h].view \ {host[c]}
+    IN  /\ node[h].runs /\ own \notin {None, c} /\ c \notin Release5 /\ host[c] \in Running(c)
+        /\ IsLater(c, own) /\ IsMember(host[c], h)
+        /\ own \in Release5 \/ \E answering \in SUBSET Running(own) :
+               (\A g \in answering : IsMember(host[c], g)) /\ IsCurrent(remaining \ answering, remaining)
+        /\ Stop(h, c)
+
+(* A cluster of release 5 claims to have been serving for longer. *)
+Contest(h, c) ==
+    /\ HeedsServingTime /\ c \in Release5 /\ Running(c) # {} /\ node[h].runs /\ node[h].cluster \notin {None, c}
+    /\ Stop(h, c)
+
+Next == \E h \in Hosts :
+    \/ Start(h) \/ Crash(h) \/ Wipe(h)
+    \/ \E c \in Clusters : Restore(h, c) \/ Join(h, c) \/ Remove(h, c) \/ Meet(h, c) \/ Contest(h, c)
 Spec == Init /\ [][Next]_vars
 
-OneWillYield ==
-    ~isTrial /\ (\A c \in Related : since[c] # Down) => \E a, b \in Related : Heeds(a) /\ Loses(since[a], since[b])
-FirstKeepsServing == \A it \in yielded : it.claim.since < it.since
-TrialIsHarmless == isTrial => \A it \in yielded : it.claim.to # "original"
-UnrelatedIsHarmless == \A it \in yielded : "unrelated" \notin {it.claim.from, it.claim.to}
+---------------------------------------------------------------------------------
+
+StrangersStopNobody == \A it \in stops : it.replaced \/ it.of \in Release5
+AtMostOneSideStops == \A a, b \in stops : ~(a.of = b.for /\ a.for = b.of)
+
+(* Whoever has booted first, a quorum that reaches the restored host stops. *)
+TheDecisionWins == \A old \in Clusters, new \in Clusters \ Release5 :
+    LET current == {h \in Running(old) : node[h].view = members[old]}
+    IN  old < new /\ host[new] \in Running(new) \cap members[old] /\ IsMajority(current, members[old])
+            => \A h \in current : ENABLED Meet(h, new)
+
+Stopped == {h \in Hosts : node[h].lostTo # None}
+Winner(h) == node[host[node[h].lostTo]]
+StaysStopped == \A h \in Stopped : Winner(h).cluster = node[h].lostTo => ~ENABLED Start(h)
+EitherSideCanBeKept == \A h \in Stopped : Winner(h).cluster = None /\ Winner(h).runs => ENABLED Start(h)
 ===============================================================================

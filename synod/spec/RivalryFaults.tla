@@ -3,6 +3,8 @@
 EXTENDS Rivalry
 
 Always(a, b) == TRUE
-Everybody(receiver) == TRUE
-OnlyRestored(receiver) == receiver = "restored"
+Yes == TRUE
+IsEarlier(new, old) == new < old
+IsSilent(c) == host[c] \notin Running(c)
+HasJoined(c) == node[host[c]].runs /\ node[host[c]].cluster \notin {c, None}
 ===============================================================================
