@@ -283,11 +283,11 @@ pub(crate) async fn full_status(node: &Node<Replica<KeyValue>>) -> Json<FullStat
 /// Replaces each URL such as `http://127.0.0.1:8001` by the address that its node reports. Nodes that don't answer are left out.
 ///
 /// # Errors
-/// If that leaves no node within the timeout.
+/// If that leaves no node within the timeout, or at once if no URL has an HTTP port.
 pub async fn resolve(nodes: &[String], timeout: Duration) -> anyhow::Result<Vec<String>> {
     let start = tokio::time::Instant::now();
     loop {
-        let (mut found, mut failure) = (Vec::new(), None);
+        let (mut found, mut failure, mut may_change) = (Vec::new(), None, false);
         for node in nodes {
             let Some(host) = node.strip_prefix("http://").and_then(|rest| rest.split('/').next()) else {
                 found.push(node.clone());
@@ -296,14 +296,27 @@ pub async fn resolve(nodes: &[String], timeout: Duration) -> anyhow::Result<Vec<
             let address = tokio::time::timeout(Duration::from_secs(1), ask_address(host)).await;
             match address.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Ok(address) => found.push(address),
-                Err(error) => failure = Some(error.context(expected_address(node, host))),
+                Err(error) => {
+                    may_change |= !error.is::<WrongPort>();
+                    failure = Some(error.context(expected_address(node, host)));
+                }
             }
         }
         match failure.filter(|_| found.is_empty()) {
             None => return Ok(found),
-            Some(error) if start.elapsed() >= timeout => return Err(error),
+            Some(error) if !may_change || start.elapsed() >= timeout => return Err(error),
             Some(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
+    }
+}
+
+/// What answers on a port will never report the address of a node.
+#[derive(Debug)]
+struct WrongPort;
+
+impl std::fmt::Display for WrongPort {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("it doesn't serve plain HTTP")
     }
 }
 
@@ -321,6 +334,9 @@ async fn ask_address(host: &str) -> anyhow::Result<String> {
     let mut response = Vec::new();
     stream.take(64 << 10).read_to_end(&mut response).await?;
     let response = String::from_utf8_lossy(&response);
+    // A node's own port refuses the request. An HTTP port that isn't ready closes or answers 503.
+    let is_http = response.starts_with("HTTP/") && response.split(' ').nth(1) != Some("400");
+    anyhow::ensure!(response.is_empty() || is_http, WrongPort);
     let (head, body) = response.split_once("\r\n\r\n").context("it doesn't answer in HTTP")?;
     let answer: String = head.lines().take(1).flat_map(str::chars).take(80).collect();
     let status = serde_json::from_str::<Value>(body).ok().filter(|_| answer.split(' ').nth(1) == Some("200"));

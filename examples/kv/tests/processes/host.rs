@@ -76,7 +76,9 @@ fn the_client_says_which_kind_of_address_it_expects() {
         let mut site = Site::new();
         let (port, _, mut node) = start(&mut site, settings, "info");
         node.wait_for_line("opened the log").unwrap();
-        let output = site.client(&format!("--node http://127.0.0.1:{port} --timeout 0 get k"));
+        let begun = std::time::Instant::now();
+        let output = site.client(&format!("--node http://127.0.0.1:{port} --timeout 60 get k"));
+        assert!(begun.elapsed().as_secs() < 60, "it has retried until the timeout");
         let error = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(2));
         assert!(error.contains(&format!("own port, write --node 127.0.0.1:{port}")), "{error}");
