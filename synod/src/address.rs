@@ -17,6 +17,29 @@ pub(crate) fn canonical(text: &str) -> io::Result<String> {
     parse_address(text).or_else(|error| Ok(is_literal.then(literal).flatten().ok_or(error)?.to_string()))
 }
 
+/// One spelling for all that mean the same `host:port`. It is only for comparisons, because a resolver
+/// treats a name with a final dot differently.
+pub(crate) fn normalized(text: &str) -> String {
+    let text = canonical(text).unwrap_or_else(|_| text.to_owned()).replace(".:", ":");
+    if let Some(port) = text.strip_prefix("localhost:") {
+        return format!("127.0.0.1:{port}");
+    }
+    match text.parse::<SocketAddr>() {
+        Ok(address) => SocketAddr::new(address.ip().to_canonical(), address.port()).to_string(),
+        Err(_) => text,
+    }
+}
+
+/// Whether two texts are spellings of one `host:port`. Nothing is looked up.
+pub(crate) fn is_same(one: &str, other: &str) -> bool {
+    one == other || normalized(one) == normalized(other)
+}
+
+/// Whether a list has this `host:port`, in any spelling.
+pub(crate) fn includes(list: &[String], address: &str) -> bool {
+    list.iter().any(|it| is_same(it, address))
+}
+
 /// All addresses of `host:port`, and at least one.
 pub(crate) async fn resolve_all(network: &dyn Network, name: &str) -> io::Result<Vec<SocketAddr>> {
     let name = canonical(name)?;

@@ -17,6 +17,7 @@ mod responder;
 mod rivals;
 pub(crate) mod running;
 mod serve;
+mod shared_names;
 pub(crate) mod spec;
 pub(crate) mod startup;
 mod without_kinds;

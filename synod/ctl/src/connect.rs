@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use synod::groups::Groups;
-use synod::{Admin, MemberStatus, PemFiles, Remote, Role, Tls};
+use synod::{Admin, PemFiles, Remote, Role, Tls};
 
 use crate::output::Progress;
 
@@ -71,10 +71,7 @@ impl Options {
             return Ok(id);
         }
         let members = Progress::during("asking the leader", self.admin()?.overview()).await?.members;
-        let is_meant = |it: &&MemberStatus| {
-            it.name().map_or_else(|| it.address.to_string() == node, |name| name == node)
-        };
-        match Vec::from_iter(members.iter().filter(is_meant).map(|it| it.id)).as_slice() {
+        match Vec::from_iter(members.iter().filter(|it| it.advertises(node)).map(|it| it.id)).as_slice() {
             [] => bail!("{node} is not a member; see `members list`"),
             [id] => Ok(*id),
             // A replaced node stays a member while a group needs it.

@@ -1,11 +1,12 @@
 //! What the leader knows about the members, and what each node says about itself.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, maybe_done, select};
 use serde::Serialize;
-use synod::{AdminError, MemberStatus, MemberVersion, NodeDetails, NodeStatus, Overview};
+use synod::{Admin, AdminError, MemberStatus, MemberVersion, NodeDetails, NodeStatus, Overview};
 
 use crate::connect::{Cluster, Options};
 use crate::groups::Summary;
@@ -37,6 +38,8 @@ pub(crate) struct Member {
     leader: bool,
     /// How many committed entries it wasn't known to have at the last heartbeat.
     lag: u64,
+    #[serde(skip)]
+    status: MemberStatus,
 }
 
 #[derive(Serialize)]
@@ -68,6 +71,7 @@ impl Member {
             voter: member.votes,
             leader: member.id == overview.leader,
             lag: end.saturating_sub(member.matched),
+            status: member.clone(),
         };
         overview.members.iter().map(member).collect()
     }
@@ -79,7 +83,7 @@ impl Member {
     }
 
     pub(crate) fn is_called(&self, text: &str) -> bool {
-        text.parse() == Ok(self.id) || self.node() == text
+        text.parse() == Ok(self.id) || self.status.advertises(text)
     }
 
     fn node(&self) -> &String {
@@ -90,12 +94,13 @@ impl Member {
 pub(crate) async fn show(options: &Options, format: Format) -> Result<()> {
     let (cluster, progress) = (options.cluster()?, Progress::new("asking the nodes")?);
     let remote = cluster.connect();
-    let overview = remote.admin().with_timeout(options.timeout).overview().await;
+    let admin = remote.admin().with_timeout(options.timeout);
+    let overview = admin.overview().await;
     let timeout = options.timeout.min(NODE_TIMEOUT);
     let status = match &overview {
         Ok(overview) => {
             let members = Member::all(overview);
-            let nodes = join_all(members.iter().map(|member| ask_member(&cluster, member, timeout)));
+            let nodes = join_all(members.iter().map(|member| ask_member(&cluster, &admin, member, timeout)));
             let (nodes, groups) = tokio::join!(nodes, Summary::of(&remote, options.timeout));
             Status {
                 leader: Some(overview.leader),
@@ -125,12 +130,15 @@ pub(crate) async fn show(options: &Options, format: Format) -> Result<()> {
 }
 
 async fn ask(cluster: &Cluster, node: &String, timeout: Duration) -> Node {
-    let admin = cluster.connect_to(std::slice::from_ref(node)).admin().with_timeout(timeout);
+    describe(cluster.connect_to(std::slice::from_ref(node)).admin().with_timeout(timeout), node).await
+}
+
+async fn describe(admin: Admin, node: &str) -> Node {
     let (status, details) = tokio::join!(admin.status(), admin.details());
     // An earlier release refuses to give details.
     let failure = details.as_ref().err().filter(|it| !matches!(it, AdminError::Refused(_)));
     let error = status.as_ref().err().or(failure).map(ToString::to_string);
-    Node { node: node.clone(), error, status: status.ok(), details: details.ok() }
+    Node { node: node.to_owned(), error, status: status.ok(), details: details.ok() }
 }
 
 /// The version of a member: from its own answer if there is one, or else from another node's.
@@ -161,14 +169,15 @@ fn print_troubles(node: &NodeDetails) -> Result<()> {
     output::line(&format!("node {} fails to take snapshots of {why}{more}", node.id))
 }
 
-/// Asks a member by its host name, and then by its IP address, because the name may resolve only inside the cluster's network.
-async fn ask_member(cluster: &Cluster, member: &Member, timeout: Duration) -> Node {
-    let named = ask(cluster, member.node(), timeout).await;
-    if named.status.is_some() || member.name.is_none() {
-        return named;
-    }
-    let direct = ask(cluster, &member.address, timeout).await;
-    if direct.status.as_ref().is_some_and(|it| it.id == member.id) { direct } else { named }
+/// Asks a member, through another node if necessary. Otherwise returns whatever answers at its address.
+async fn ask_member(cluster: &Cluster, admin: &Admin, member: &Member, timeout: Duration) -> Node {
+    let mut at_address = pin!(maybe_done(ask(cluster, member.node(), timeout)));
+    let in_cluster = pin!(describe(admin.at(&member.status).with_timeout(timeout), member.node()));
+    let answer = match select(in_cluster, &mut at_address).await {
+        Either::Left((answer, _)) => answer,
+        Either::Right(((), answer)) => answer.await,
+    };
+    at_address.take_output().filter(|_| answer.status.is_none()).unwrap_or(answer)
 }
 
 fn print_members(overview: &Overview, status: &Status) -> Result<()> {

@@ -468,3 +468,15 @@ async fn a_terminal_shows_progress_and_a_signal_leaves_no_file() {
     assert_eq!(child.wait().await.unwrap().code(), Some(1));
     assert_eq!(shell.data.path().read_dir().unwrap().count(), 0);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_is_found_by_any_spelling_of_its_address() {
+    let mut shell = Shell::new();
+    let nodes = shell.cluster(1).await;
+    let port = nodes[0].address().port();
+    for host in ["127.0.0.1:0", "LocalHost.:", "[::ffff:127.0.0.1]:"] {
+        shell.ok(&format!("transfer {host}{port}")).await;
+        shell.fails(&format!("can-stop {host}{port}"), "needs node 1").await;
+    }
+    shell.fails(&format!("can-stop 127.0.0.2:{port}"), "is not a member").await;
+}

@@ -10,6 +10,7 @@ use crate::base::message::ReplicaRequest;
 use crate::base::message::backup::BackupRequest;
 use crate::base::message::catalog::{CatalogRequest, RestoreRequest};
 use crate::base::message::program::Program;
+use crate::base::message::takeover::Restoration;
 use crate::base::message::{
     Description, Greeting, InitialCluster, MemberStatus, Overview, Refusal, Request, Response, Stage,
 };
@@ -91,7 +92,9 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
             reads_like_d5204a4: true,
             cluster_name: Some("shop".to_owned()),
             contender: None,
-            serving_since: Some(5),
+            restoration: Some(Restoration { cluster: [5; 16], index: 5, host: "db:7000".to_owned() }),
+            stored_cluster: Some([5; 16]),
+            caller_moved_to: None,
             health: Some(Default::default()),
             candidacy: Some(Default::default()),
             program: Some(Program::new(None, [].into_iter())),

@@ -186,7 +186,7 @@ impl<V: Service + Send + 'static> Node<V> {
 
     /// Changes the members and the leader of the whole cluster, from any node.
     pub fn admin(&self) -> Admin {
-        Admin::new(Arc::clone(&self.running.link.rpc), Arc::clone(&self.running.network))
+        Admin::new(Arc::clone(&self.running.link.rpc))
     }
 
     /// Runs `work` whenever this node becomes the leader, and drops it when the node no longer leads. Returns the output once the work has

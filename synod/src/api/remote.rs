@@ -28,12 +28,12 @@ use crate::services::registers::RegisterClient;
 #[derive(Clone)]
 pub struct Remote {
     link: Link,
-    network: Arc<dyn Network>,
 }
 
 impl Remote {
     /// Creates a client for the cluster of these nodes, such as `db-0.db:7000`. Each item may be a list with commas or spaces. The client connects at
     /// its first request. At least one of the nodes must be reachable then, and the client learns the other members from it.
+    /// That node also relays the connections to members that the client can't reach.
     pub fn connect(nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self::connect_on(Tcp::default(), nodes)
     }
@@ -55,8 +55,8 @@ impl Remote {
         network: Arc<dyn Network>,
         nodes: impl IntoIterator<Item = impl Into<String>>,
     ) -> Self {
-        let router = Router::new(Arc::clone(&network), nodes.into_iter().map(Into::into).collect(), None);
-        Self { link: Link::new(Arc::new(router), environment), network }
+        let router = Router::new(network, nodes.into_iter().map(Into::into).collect(), None);
+        Self { link: Link::new(Arc::new(router), environment) }
     }
 
     /// Commands, queries and watches.
@@ -81,7 +81,7 @@ impl Remote {
 
     /// The members and the leader.
     pub fn admin(&self) -> Admin {
-        Admin::new(Arc::clone(&self.link.rpc), Arc::clone(&self.network))
+        Admin::new(Arc::clone(&self.link.rpc))
     }
 }
 

@@ -93,7 +93,7 @@ pub enum StartError {
     /// An earlier run found that this directory is older than what the node has acknowledged, for example because it was restored from a
     /// backup. The node's vote could make the cluster lose writes. If no majority is left, use [`DataDirectory::recover`](crate::DataDirectory::recover).
     #[error(
-        "this node has lost entries that it had acknowledged, perhaps because its data directory is a restored backup, or a copy of it was started; let it join with an empty directory to replace this member, or recover the cluster if no majority is left"
+        "this node has lost entries that it had acknowledged, perhaps because its data directory is a restored backup, or a copy of it was started; if no majority is left, keep all directories and recover the cluster; otherwise let it join with an empty directory to replace this member"
     )]
     EntriesLost,
     /// An option can have no effect, or contradicts another one.
@@ -113,9 +113,13 @@ pub enum StartError {
     )]
     Copy(SocketAddr),
     /// The peer with this `host:port` runs another cluster or is about to, and this node is a sole member or has stopped for that cluster before. For example,
-    /// a backup was restored on several hosts, or the old cluster still runs. Its data is unchanged.
+    /// a backup was restored on several hosts, or on the host of another member. Its data is unchanged.
     #[error(
-        "this node would serve a second cluster, because its peer {0} belongs to another cluster; to join that one, empty this node's data directory; to keep this node's data instead, stop the nodes of that cluster and empty theirs"
+        "this node would serve a second cluster, because its peer {0} belongs to another cluster. First save a \
+         copy of this node's data directory, which may have writes that the other cluster lacks. To join that \
+         cluster, start this node with an empty directory. To keep this node's data instead, stop the nodes of that \
+         cluster, move their data directories away, and start all nodes. To run a restored copy beside that cluster, \
+         take its nodes out of `bootstrap`"
     )]
     OtherCluster(String),
     /// The application's database can't be opened, belongs to another cluster or replica, or is ahead of the log. The text names the cause and

@@ -5,6 +5,7 @@ pub(crate) mod catalog;
 pub(crate) mod catalog_change;
 pub(crate) mod health;
 pub(crate) mod program;
+pub(crate) mod takeover;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,6 +19,8 @@ use super::message::catalog::CatalogRequest;
 use super::message::catalog_change::Key;
 use super::message::health::{Cause, NodeHealth};
 use super::message::program::{Candidacy, Program};
+use super::message::takeover::{Claim, Restoration, Takeover};
+use crate::address::{includes, is_same};
 
 /// What a node says first, in CBOR. Later versions may add fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -37,6 +40,10 @@ pub(crate) struct Greeting {
     pub(crate) is_starting: bool,
     /// If set, the node closes the connection, and the other fields are meaningless.
     pub(crate) refusal: Option<Refusal>,
+    /// Whether the node relays connections to the other members.
+    pub(crate) relays: bool,
+    /// The id of the node's data directory, by which a node notices that a seed has led to itself.
+    pub(crate) store: Option<u64>,
 }
 
 /// Why a connection isn't served.
@@ -115,10 +122,14 @@ pub(crate) enum Request {
     ResetTime,
     /// Like `Describe`, after a durable write, a look at the TLS files, and once the default group's log has the entry `committed`.
     Checkup { committed: u64 },
-    /// Compare the caller's cluster with this node's, and return this node's claim.
+    /// From release 5a67fd69: return a claim if the caller's cluster must stop.
     Contest(Box<Claim>),
-    /// Stop, because this cluster has lost to the one with these nodes.
+    /// From release 5a67fd69: stop for the cluster with these nodes. It is refused.
     Yield(Vec<String>),
+    /// Return this node's [`Takeover`], if it has one.
+    Takeover,
+    /// Confirm that this takeover has replaced a current member. With `is_final`, stop for it.
+    Judge { takeover: Box<Takeover>, is_final: bool },
     /// A request for the group with this id. It isn't serialized, because the frame carries the id, so it must stay the last variant.
     #[serde(skip)]
     InGroup(u64, Box<Request>),
@@ -229,9 +240,15 @@ pub(crate) struct Description {
     /// Read it through [`Self::health`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) health: Option<NodeHealth>,
-    /// See [`Claim`].
+    /// Set if the node's cluster was restored or recovered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) serving_since: Option<u64>,
+    pub(crate) restoration: Option<Restoration>,
+    /// While the node starts: the cluster in its data directory, big-endian, or zero if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stored_cluster: Option<[u8; 16]>,
+    /// Where the node reaches the caller, if the caller's advertised IP address no longer leads there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) caller_moved_to: Option<SocketAddr>,
     /// Empty if the cluster has no name. `None` if the node doesn't know, as after an upgrade or a restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cluster_name: Option<String>,
@@ -284,26 +301,15 @@ pub(crate) struct Beacon {
 impl Beacon {
     /// Whether the beacon is meant for the node with this name or address. A stale DNS record can deliver it to any node.
     pub(crate) fn is_for(&self, name: Option<&str>, address: SocketAddr) -> bool {
-        name == Some(&self.member) || self.member.parse() == Ok(address)
+        name.is_some_and(|it| is_same(it, &self.member)) || is_same(&address.to_string(), &self.member)
     }
 
     /// Whether the sender's cluster includes all these peers. If not, they may be a new deployment that only reuses an address. A list of one peer
     /// always counts as included.
     pub(crate) fn covers(&self, peers: &[String]) -> bool {
-        peers.len() == 1 || peers.iter().all(|peer| *peer == self.member || self.others.contains(peer))
+        peers.len() == 1
+            || peers.iter().all(|peer| is_same(peer, &self.member) || includes(&self.others, peer))
     }
-}
-
-/// What a cluster says about itself to another one with the same origin.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Claim {
-    pub(crate) cluster: u128,
-    /// In microseconds since 1970. `None` if the sender hasn't had a leader lately.
-    pub(crate) serving_since: Option<u64>,
-    /// The `host:port` of each member, the sender's first.
-    pub(crate) members: Vec<String>,
-    /// The sender's list of peers, if that names one of those members.
-    pub(crate) listed: Vec<String>,
 }
 
 /// How far a node has come in bootstrapping; see `synod/spec/Bootstrap.tla`.
@@ -332,6 +338,14 @@ pub(crate) struct InitialCluster {
     pub(crate) founders: Vec<(u64, SocketAddr, Option<String>)>,
     /// Whether it switches to format version 3 before its first command.
     pub(crate) uses_cbor: bool,
+}
+
+impl InitialCluster {
+    /// The `host:port` of the founder, if the list had no other peer.
+    pub(crate) fn lone_founder(&self) -> Option<String> {
+        let [(_, address, name)] = self.founders.as_slice() else { return None };
+        Some(name.clone().unwrap_or_else(|| address.to_string()))
+    }
 }
 
 impl Response {
@@ -474,5 +488,10 @@ impl MemberStatus {
     /// The `host:port` that it advertises, if that isn't an IP address.
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
+    }
+
+    /// Whether it advertises this `host:port`, in any spelling. Nothing is looked up.
+    pub fn advertises(&self, address: &str) -> bool {
+        is_same(&self.name.clone().unwrap_or_else(|| self.address.to_string()), address)
     }
 }

@@ -18,14 +18,15 @@ use tokio::time::{Instant, sleep};
 
 use super::progress::Progress;
 use super::responder::BootstrapResponder;
-use crate::address::resolve_all;
+use super::shared_names::SharedName;
+use crate::address::{includes, is_same, normalized};
 use crate::base::error::StartError;
 use crate::net::rpc::{Description, InitialCluster, Probe, Request, Stage, Target, Unsent};
 use crate::replica::beacon;
 use crate::replica::launch::BoundNode;
 
 /// A configuration has room for this many members.
-const MAX_NODES: usize = 64;
+pub(super) const MAX_NODES: usize = 64;
 /// The pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);
 /// A node that is still waiting after this time logs a warning, and repeats it at six times this interval.
@@ -36,6 +37,8 @@ const STALE_RECORDS: Duration = Duration::from_secs(60);
 const ROUNDS_PER_CONNECTION: u64 = 10;
 /// If no peer reports a node id for this many rounds, none is a member. A member that is starting omits its id only briefly.
 const ROUNDS_TO_START: u32 = 20;
+/// Marks the answer of a peer whose cluster has another name.
+const OTHER_NAME: io::ErrorKind = io::ErrorKind::AlreadyExists;
 
 /// How an empty node gets into the cluster.
 pub(super) enum Decision {
@@ -49,7 +52,7 @@ pub(super) enum Decision {
 pub(crate) fn sorted(peers: Vec<String>) -> Result<Vec<String>, StartError> {
     let peers = split_addresses(peers).iter().map(|peer| parse_address(peer)).collect::<Result<Vec<_>, _>>();
     let mut peers = peers.map_err(StartError::InvalidAddress)?;
-    peers.sort();
+    peers.sort_by_cached_key(|it| (normalized(it), it.clone()));
     peers.dedup();
     match peers.len() {
         0 => Err(StartError::Option("the list for `bootstrap` is empty")),
@@ -71,8 +74,13 @@ pub(super) struct Search<'a> {
     probes: Vec<Probe>,
     /// What each peer has said in the last round, or why it hasn't.
     answers: Vec<Result<Description, Unsent>>,
-    /// The answers of the members that a beacon has named, and that aren't in the list.
+    /// The answers of the nodes that aren't in the list: a beacon has named them, or they share an entry.
     outsiders: Vec<(String, Result<Description, Unsent>)>,
+    shared: Vec<SharedName>,
+    /// Whether the node has taken its name from the list.
+    has_listed_name: bool,
+    /// Whether the node has run without a host name before.
+    was_nameless: bool,
     /// Since when the node has accepted beacons.
     listening: Option<Instant>,
     warn_at: Instant,
@@ -102,6 +110,9 @@ impl<'a> Search<'a> {
             probes,
             answers: Vec::new(),
             outsiders: Vec::new(),
+            shared: Vec::new(),
+            has_listed_name: false,
+            was_nameless: false,
             listening: None,
             warn_at: Instant::now() + WARNING_DELAY,
             rounds: 0,
@@ -120,9 +131,11 @@ impl<'a> Search<'a> {
             let is_other_ip = |listed: SocketAddr| !own.ip().is_unspecified() && listed.ip() != own.ip();
             name.ends_with(&format!(":{}", own.port())) && !name.parse().is_ok_and(is_other_ip)
         };
-        if let Some(name) = earlier.filter(|name| self.peers.contains(name) && fits(name)) {
-            return self.bound.advertise(name).await;
+        let listed = earlier.as_ref().and_then(|name| self.peers.iter().find(|it| is_same(it, name)));
+        if let Some(name) = listed.filter(|name| fits(name)) {
+            return self.bound.advertise(name.clone()).await;
         }
+        self.was_nameless = earlier.is_none_or(|it| it.parse::<SocketAddr>().is_ok());
         self.round(false).await;
         while !self.locate().await? && self.bound.address.ip().is_unspecified() {
             self.pause(self.why_unlocated()).await;
@@ -142,9 +155,9 @@ impl<'a> Search<'a> {
                 continue;
             }
             let founders = self.founders().filter(|_| self.is_unclaimed());
-            if founders.is_some() && self.has_shared_name().await {
+            if founders.is_some() && !self.shared.is_empty() && self.membership().is_none() {
                 self.doubt(StartError::Option(
-                    "a name in the list for `bootstrap` belongs to several nodes",
+                    "a name in the list for `bootstrap` belongs to several nodes; to create a cluster, list each node",
                 ))?;
                 self.pause("a name in the list belongs to several nodes").await;
                 continue;
@@ -167,7 +180,9 @@ impl<'a> Search<'a> {
                     origin.require(None)?;
                 }
             } else if self.own_seat().is_some() {
-                self.check_vote()?;
+                if self.shared.is_empty() {
+                    self.check_vote()?;
+                }
                 self.responder.listen(self.peers, self.bound);
                 self.listening.get_or_insert_with(Instant::now);
             }
@@ -194,8 +209,9 @@ impl<'a> Search<'a> {
             let mut probe = Probe::new(network, Target::parse(&member).ok()?);
             Some((member, probe.ask(Request::DESCRIBE).await))
         };
-        let members =
-            self.responder.members().into_iter().filter(|it| !self.peers.contains(it)).take(MAX_NODES);
+        let named = self.responder.members().into_iter().filter(|it| !includes(self.peers, it));
+        let sharing = self.shared.iter().flat_map(|it| &it.others).map(ToString::to_string);
+        let members = Vec::from_iter(named.chain(sharing).take(MAX_NODES)).into_iter();
         let (answers, outsiders) = tokio::join!(
             biased;
             join_all(self.probes.iter_mut().map(|probe| probe.ask(request.clone()))),
@@ -206,19 +222,27 @@ impl<'a> Search<'a> {
         for (peer, answer) in self.peers.iter().zip(&mut self.answers).chain(outsiders) {
             let own = self.bound.options.cluster_name.as_deref();
             if let Some(why) = answer.as_ref().ok().and_then(|it| it.name_conflict(own)) {
-                *answer = Err(Unsent { kind: Probe::OTHER_CLUSTER, why: format!("{peer} {why}") });
+                *answer = Err(Unsent { kind: OTHER_NAME, why: format!("{peer} {why}") });
             }
+        }
+        // Check before this node takes a name from the list or creates a cluster, and from time to time.
+        let takes_name = !self.bound.is_advertised() && self.own_seat().is_some() && self.shared.is_empty();
+        if takes_name || is_confirming || self.rounds % ROUNDS_PER_CONNECTION == 0 {
+            self.find_shared_names().await;
         }
     }
 
     /// Whether this node has listened for beacons long enough, and every member outside the list that a beacon has named is empty.
+    /// Beacons from a cluster with another name don't count.
     fn is_unclaimed(&self) -> bool {
         let is_gone = |member: &String| {
             let mut answers = self.outsiders.iter().filter(|(other, _)| other == member);
             answers.any(|(_, it)| it.as_ref().is_ok_and(|it| matches!(it.stage, Stage::Empty { .. })))
         };
-        self.listening.is_some_and(|since| since.elapsed() >= beacon::QUIET)
-            && self.responder.members().iter().all(|member| self.peers.contains(member) || is_gone(member))
+        let is_stranger =
+            self.outsiders.iter().any(|(_, it)| it.as_ref().is_err_and(|it| it.kind == OTHER_NAME));
+        let are_gone = self.responder.members().iter().all(|it| includes(self.peers, it) || is_gone(it));
+        self.listening.is_some_and(|since| since.elapsed() >= beacon::QUIET) && (are_gone || is_stranger)
     }
 
     /// Where this node is in the list, if it has reached itself.
@@ -235,27 +259,28 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether the DNS records of one name lead to different nodes. Each of those nodes could take itself for the first peer.
-    async fn has_shared_name(&self) -> bool {
-        let network = &self.bound.endpoint.ports().network;
-        let request = Request::Describe { store: self.store, name: None, is_confirming: false };
-        let is_shared = async |peer: &String| {
-            // Ignore a failed lookup here. The next round reports it.
-            let records =
-                resolve_all(&**network, peer).await.ok().filter(|it| it.len() > 1).unwrap_or_default();
-            let ask =
-                async |address| Probe::new(network, Target::Address(address)).ask(request.clone()).await;
-            let answers = join_all(records.into_iter().map(ask)).await;
-            answers.iter().flatten().map(|it| it.store).collect::<BTreeSet<_>>().len() > 1
-        };
-        join_all(self.peers.iter().map(is_shared)).await.contains(&true)
+    /// Looks for entries that lead to several nodes.
+    async fn find_shared_names(&mut self) {
+        let (bound, store, counts_silent) = (&*self.bound, self.store, self.was_nameless);
+        let mut searches = Vec::new();
+        for (peer, answer) in self.peers.iter().zip(&self.answers) {
+            if let Ok(answer) = answer {
+                searches.push(SharedName::find(bound, store, (peer, answer.store == store), counts_silent));
+            }
+        }
+        self.shared = join_all(searches).await.into_iter().flatten().collect();
+    }
+
+    fn is_shared(&self, entry: &str) -> bool {
+        self.shared.iter().any(|it| it.entry == entry)
     }
 
     /// Whether the members are connected to another node with this name.
     fn is_taken(&self, name: &str) -> bool {
         let mut members = self.answers.iter().flatten().filter(|it| it.id.is_some()).peekable();
         let has_name = |it: &Description, store: &u64| {
-            *store != self.store && it.names.get(store).and_then(Option::as_deref) == Some(name)
+            *store != self.store
+                && it.names.get(store).and_then(Option::as_deref).is_some_and(|it| is_same(it, name))
         };
         members.peek().is_some() && members.all(|it| it.connected.iter().any(|store| has_name(it, store)))
     }
@@ -263,7 +288,11 @@ impl<'a> Search<'a> {
     /// Looks for this node in the list, and returns whether it knows how others reach it. A node that has lost its data needs its name to replace the
     /// member that it was before.
     async fn locate(&mut self) -> Result<bool, StartError> {
-        let stores = || self.answers.iter().flatten().map(|it| it.store);
+        if self.has_listed_name && self.bound.name.as_ref().is_some_and(|it| self.is_shared(it)) {
+            (self.bound.name, self.bound.address) = (None, self.bound.endpoint.ports().address);
+        }
+        let single = || self.peers.iter().zip(&self.answers).filter(|(peer, _)| !self.is_shared(peer));
+        let stores = || single().flat_map(|(_, answer)| answer).map(|it| it.store);
         if stores().collect::<BTreeSet<_>>().len() < stores().count() {
             return self
                 .doubt(StartError::Option("the list for `bootstrap` names a node twice"))
@@ -272,11 +301,16 @@ impl<'a> Search<'a> {
         if self.bound.is_advertised() {
             return Ok(true);
         }
-        if let Some(name) = self.own_seat().and_then(|at| self.peers.get(at)) {
-            if self.is_taken(name) {
+        let entry = single().find(|(_, it)| it.as_ref().is_ok_and(|it| it.store == self.store));
+        if let Some(name) = entry.map(|(name, _)| name.clone()) {
+            if self.is_taken(&name) {
                 return Ok(false);
             }
-            return self.bound.advertise(name.clone()).await.map(|()| true);
+            self.has_listed_name = true;
+            return self.bound.advertise(name).await.map(|()| true);
+        }
+        if let Some(record) = self.shared.iter().find_map(|it| it.own) {
+            self.bound.address = record;
         }
         let own = self.bound.address;
         let is_elsewhere = |peer: &String| {
@@ -343,11 +377,13 @@ impl<'a> Search<'a> {
         let led = members()
             .filter_map(|(initial_cluster, has_led)| has_led.then_some(initial_cluster))
             .max_by_key(Option::is_some);
-        let is_foreign =
-            |answer: &Result<_, Unsent>| answer.as_ref().is_err_and(|it| it.kind == Probe::OTHER_CLUSTER);
+        let is_foreign = |answer: &Result<_, Unsent>| answer.as_ref().is_err_and(|it| it.kind == OTHER_NAME);
         let listed =
             self.peers.iter().zip(&self.answers).filter(|(_, it)| !is_foreign(it)).map(|(peer, _)| peer);
-        let seeds = listed.chain(self.outsiders.iter().map(|(member, _)| member));
+        // A trial restore that lists this node sends it beacons too, so a listed member takes precedence.
+        let is_listed = self.shared.is_empty() && self.answers.iter().flatten().any(|it| it.id.is_some());
+        let outsiders = self.outsiders.iter().filter(|(_, it)| !is_listed && !is_foreign(it));
+        let seeds = listed.chain(outsiders.map(|(member, _)| member));
         members()
             .filter_map(|(initial_cluster, _)| initial_cluster)
             .find(has_seat)
@@ -359,13 +395,17 @@ impl<'a> Search<'a> {
     fn founders(&self) -> Option<Vec<Founder>> {
         let founder = |answer: &Result<Description, Unsent>| match answer.as_ref().ok()? {
             Description { store, names, stage: Stage::Empty { peers, address }, .. }
-                if peers == self.peers =>
+                if self.is_own_list(peers) =>
             {
                 Some((*store, *address, names.get(store).cloned().flatten()))
             }
             _ => None,
         };
         self.answers.iter().map(founder).collect::<Option<_>>().filter(|_| self.own_seat() == Some(0))
+    }
+
+    fn is_own_list(&self, peers: &[String]) -> bool {
+        peers.iter().map(|it| normalized(it)).eq(self.peers.iter().map(|it| normalized(it)))
     }
 
     fn initial_cluster(&self, founders: Vec<Founder>) -> Result<Decision, StartError> {
@@ -415,7 +455,7 @@ impl<'a> Search<'a> {
         {
             Err(unsent) => Some(unsent.why.clone()),
             Ok(Stage::Starting) => Some(format!("{peer} is starting, or joins a cluster")),
-            Ok(Stage::Empty { peers, .. }) if peers != self.peers => {
+            Ok(Stage::Empty { peers, .. }) if !self.is_own_list(peers) => {
                 Some(format!("{peer} has the list {}", peers.join(",")))
             }
             Ok(Stage::Member { has_led: false, .. }) => {

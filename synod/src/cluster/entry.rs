@@ -1,14 +1,15 @@
 //! Decides which cluster a starting node belongs to: a new one, one that it joins as a learner, or the one in its data directory.
 
-use synod_tcp::{parse_address, split_addresses};
+use synod_tcp::split_addresses;
 use synod_transport::ids::{ClusterId, NodeId};
 
-use super::bootstrap::{Decision, Search};
+use super::bootstrap::{Decision, MAX_NODES, Search};
 use super::hairpin::Hairpin;
 use super::joining::Joiner;
 use super::progress::Progress;
 use super::responder::BootstrapResponder;
 use super::rivals::Rivals;
+use crate::address::includes;
 use crate::base::error::StartError;
 use crate::replica::launch::BoundNode;
 use crate::replica::peers::StoredPeers;
@@ -84,6 +85,7 @@ pub(super) async fn enter(
     progress: &Progress,
 ) -> Result<(Directory, Plan, Option<Joiner>), StartError> {
     let responder = BootstrapResponder::open(bound.endpoint.ports(), directory.record.store().0);
+    responder.identify(directory.record.node_identity);
     let read =
         move || (directory.record.joining(), directory.record.names(), directory.record.address(), directory);
     let (stored, names, address, mut directory) = bound.environment.blocking(read).await;
@@ -146,7 +148,7 @@ pub(super) async fn enter(
     Ok((directory, plan, None))
 }
 
-/// Fails if the node is the only member of its cluster, and a peer runs another one.
+/// Fails if the node must not start next to the cluster of a peer.
 async fn exclude_rivals(
     bound: &BoundNode,
     responder: &BootstrapResponder,
@@ -155,21 +157,25 @@ async fn exclude_rivals(
     seeds: Vec<String>,
     progress: &Progress,
 ) -> Result<Directory, StartError> {
-    let read = move || Rivals::of(&mut directory, list, seeds).map(|rivals| (directory, rivals));
+    let own = (bound.host(), bound.address, bound.options.cluster_name.clone());
+    let read = move || Rivals::of(&mut directory, own, list, seeds).map(|rivals| (directory, rivals));
     let (mut directory, rivals) = bound.environment.blocking(read).await?;
     let Some(rivals) = rivals else { return Ok(directory) };
-    let excluded = rivals.exclude(bound, responder, progress).await;
-    // Store the rival's name. A supervisor restarts a refused node, perhaps just while the rival is down for a restart of its own.
-    let store = move || match excluded {
-        Ok(()) => directory.record.set_rivals(&[]).map(|()| directory).map_err(StartError::from),
-        Err(StartError::OtherCluster(peer)) => {
-            let mut known = directory.record.rivals()?;
-            known.retain(|it| *it != peer);
-            known.push(peer.clone());
-            directory.record.set_rivals(&known)?;
-            Err(StartError::OtherCluster(peer))
+    let found = rivals.find(bound, responder, progress).await;
+    // Store the rival's members. A supervisor restarts a refused node, perhaps just while they are down.
+    let store = move || {
+        let Some((peer, members)) = found else {
+            directory.record.set_rivals(&[])?;
+            return Ok(directory);
+        };
+        let mut known = directory.record.rivals()?;
+        for member in [peer.clone()].into_iter().chain(members) {
+            if !includes(&known, &member) && known.len() < MAX_NODES {
+                known.push(member);
+            }
         }
-        Err(error) => Err(error),
+        directory.record.set_rivals(&known)?;
+        Err(StartError::OtherCluster(peer))
     };
     bound.environment.blocking(store).await
 }
@@ -202,10 +208,7 @@ async fn begin(
     let joiner =
         joining.clone().filter(|_| !has_data).map(|it| Joiner::new(network, it, identity, progress.clone()));
     if let Some(joiner) = &joiner {
-        let is_own = |seed: &String| {
-            parse_address(seed).is_ok_and(|it| it == address.to_string() || Some(it) == bound.name)
-        };
-        if identity.is_none() && split_addresses(&seeds).iter().all(is_own) {
+        if identity.is_none() && split_addresses(&seeds).iter().all(|it| bound.is_at(it)) {
             return Err(StartError::Refused("the only node that was given is this one".to_owned()));
         }
         directory = joiner.join(directory, bound).await?;

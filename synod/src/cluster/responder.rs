@@ -9,11 +9,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::base::environment::wall_time;
+use crate::base::message::takeover::{TAKEN_OVER, Takeover};
 use crate::net::endpoint::Ports;
 use crate::net::rpc::{Contender, Description, Request, Response, Rpc, Server, Stage, serve};
 use crate::replica::launch::BoundNode;
 use crate::services::permissions::authorize;
-use crate::storage::record::HostNames;
+use crate::storage::record::{HostNames, NodeIdentity};
 
 /// Answers the probes and beacons of peers while this node starts, until it is dropped.
 pub(super) struct BootstrapResponder {
@@ -36,6 +37,8 @@ struct State {
     /// Whether the node has confirmed to the first peer that it is empty, since its own round began.
     is_outdated: bool,
     contender: Option<Contender>,
+    takeover: Option<Takeover>,
+    stored_cluster: Option<[u8; 16]>,
     /// The other members of a cluster that has a member with this node's name, according to the latest beacon.
     members: Vec<String>,
 }
@@ -48,10 +51,17 @@ impl BootstrapResponder {
             authorize,
             cluster: None,
             members: Box::new(Vec::new),
+            store: None,
+            relay: None,
             max_command_bytes: 0,
             shutdown: CancellationToken::new(),
         };
         Self { answers, _server: AbortOnDropHandle::new(tokio::spawn(serve(ports.clients(), server))) }
+    }
+
+    /// From now on, tells peers to which cluster the data directory belongs, if any.
+    pub(super) fn identify(&self, identity: Option<NodeIdentity>) {
+        self.answers.lock().stored_cluster = Some(identity.map_or(0, |it| it.cluster.0).to_be_bytes());
     }
 
     /// From now on, accepts beacons. Unless the node may only join, it also confirms that it is empty.
@@ -67,6 +77,11 @@ impl BootstrapResponder {
     /// From now on, tells peers that this node is about to start a cluster on its own.
     pub(super) fn contend(&self, contender: Contender) {
         self.answers.lock().contender = Some(contender);
+    }
+
+    /// From now on, lets the cluster stop whose member this node has replaced.
+    pub(super) fn take_over(&self, takeover: Option<Takeover>) {
+        self.answers.lock().takeover = takeover;
     }
 
     /// The members that a beacon has named since this node has confirmed that it is empty.
@@ -108,12 +123,15 @@ impl Rpc for Answers {
                 state.members = it.others;
                 return Response::Done(Bytes::new());
             }
+            (Request::Beacon(_), _) if state.takeover.is_some() => return Response::Done(TAKEN_OVER.into()),
+            (Request::Takeover, _) => return Response::postcard(&state.takeover),
             _ => return Response::NotDone("this node is starting".to_owned()),
         };
         state.is_outdated |= is_confirming && caller != self.store;
         let names = HostNames::from_iter(state.name.clone().map(|name| (self.store, Some(name))));
         let (store, stage, contender) = (self.store, state.stage.clone(), state.contender);
         let own = Description { store, names, time: wall_time(), stage, contender, ..Description::default() };
-        Response::Description(Box::new(Description { cluster_name: state.cluster_name.clone(), ..own }))
+        let (cluster_name, stored_cluster) = (state.cluster_name.clone(), state.stored_cluster);
+        Response::Description(Box::new(Description { cluster_name, stored_cluster, ..own }))
     }
 }

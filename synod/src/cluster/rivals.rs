@@ -4,8 +4,12 @@
 //! announces in its [`BootstrapResponder`] that it is about to start, and then probes its peers. Of two such nodes, at least one therefore sees the other.
 //! A peer that refuses the connection doesn't run, and will see this node when it starts. A second round finds a peer that has joined another
 //! cluster during the first one.
+//!
+//! A cluster whose member the node has replaced is no rival: the node waits until that cluster has
+//! [stopped](crate::replica::rivalry). A node that has stopped in that way probes the new cluster here.
 
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -15,11 +19,15 @@ use tokio::time::{Instant, sleep};
 
 use super::progress::Progress;
 use super::responder::BootstrapResponder;
+use crate::address::{includes, resolve_all};
 use crate::base::error::StartError;
-use crate::net::rpc::{Contender, Probe, Request, Response, Stage, Target};
+use crate::base::message::takeover::{Takeover, is_named_apart};
+use crate::net::rpc::{Contender, Description, Probe, Request, Response, Stage, Target};
 use crate::replica::launch::BoundNode;
 use crate::replica::peers::{PEERS, StoredPeers};
+use crate::replica::rivalry::restoration;
 use crate::storage::directory::Directory;
+use crate::storage::recovery::{are_related, is_recovered};
 
 /// The pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -30,112 +38,129 @@ const WARNING_DELAY: Duration = Duration::from_secs(2);
 
 /// The peers that may run another cluster.
 pub(super) struct Rivals {
-    /// The clusters that don't count as rivals: this node's own, and possibly the one from which it was recovered.
-    clusters: Vec<ClusterId>,
+    cluster: ClusterId,
+    cluster_name: Option<String>,
+    /// The cluster from which the node was recovered, if it may run next to that one.
+    tolerated: Option<ClusterId>,
     /// Of several contenders, the one with the lowest rank starts. The id of the data directory breaks ties.
     /// `None` for a node with other members, which gives way to all.
     rank: Option<(Contender, u64)>,
+    takeover: Option<Takeover>,
+    /// The cluster whose takeover has stopped this node.
+    successor: Option<ClusterId>,
     peers: Vec<String>,
-    /// Whether the node waits for a silent peer. It does so only at its first start, and only for a list that the operator can change.
-    needs_all: bool,
-    /// The listed peers that have run another cluster before. At its first start, the node waits until they answer.
+    /// The peers that have run another cluster before.
     known: Vec<String>,
+    /// The peers for which the node waits if they are silent.
+    required: Vec<String>,
 }
 
-/// What a probe finds.
+/// What a probe finds. Of the results for the DNS records of one name, the greatest counts.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Found {
     Nothing,
-    Rival,
-    /// A contender that gives way once it sees this node, unless it has already decided to start.
-    Contender,
+    Silence(String),
     /// The peer accepts connections and closes them, or answers with a temporary error.
     Starting(String),
-    Silence(String),
+    /// A cluster that stops once it finds this node at the address of its member.
+    Replaced,
+    /// A contender that gives way once it sees this node, unless it has already decided to start.
+    Contender,
+    /// With its members, if it runs.
+    Rival(Vec<String>),
 }
 
 impl Rivals {
-    /// `None` unless the node is the only member of its cluster, or has [lost](crate::replica::rivalry) to another cluster.
+    /// `None` unless the node is the only member of its cluster, or has stopped for another cluster.
     /// `list` is that for `bootstrap`, and `seeds` are from `Start::Join`. This blocks.
     pub(super) fn of(
         directory: &mut Directory,
+        (host, address, cluster_name): (String, SocketAddr, Option<String>),
         list: Option<Vec<String>>,
         seeds: Vec<String>,
     ) -> Result<Option<Self>, StartError> {
         let Some(identity) = directory.record.node_identity else { return Ok(None) };
-        let latest = directory.configurations()?.into_iter().max_by_key(|(at, _)| at.index);
-        let is_alone = latest.is_some_and(|(_, it)| it.ids().ids() == [identity.id]);
-        let record = &directory.record;
-        // Also skip the check if the cluster has shrunk to one node. Its list may still name former hosts, whatever those run today.
-        if !is_alone
-            || record.initial_cluster()?.is_some_and(|initial_cluster| initial_cluster.founders.len() > 1)
-        {
-            return Ok(Self::after_defeat(identity.cluster, record.rivals()?, &list.unwrap_or_default()));
+        let (known, listed) = (directory.record.rivals()?, list.clone().unwrap_or_default());
+        let mut rivals = Self {
+            cluster: identity.cluster,
+            cluster_name: cluster_name.clone(),
+            tolerated: None,
+            rank: None,
+            takeover: None,
+            successor: None,
+            peers: known.clone(),
+            known,
+            required: Vec::new(),
+        };
+        // A cluster that has shrunk to one node may still list former hosts, whatever those run today.
+        let had_peers = directory.record.initial_cluster()?.is_some_and(|it| it.founders.len() > 1);
+        if had_peers || directory.alone_since()?.is_none() {
+            rivals.successor = directory.record.superseded()?.map(|it| ClusterId(u128::from_be_bytes(it.by)));
+            // Otherwise this cluster would serve again whenever the other one is down or cut off. Leaving a
+            // peer out of the list is how an operator says that it is gone.
+            let host = rivals.successor.and(rivals.known.first().cloned());
+            rivals.required = list.unwrap_or_else(|| Vec::from_iter(host));
+            return Ok((!rivals.peers.is_empty()).then_some(rivals));
         }
-        let is_first = StoredPeers::load(record)?.is_none();
-        let (needs_all, mut clusters) = (is_first && list.is_some(), vec![identity.cluster]);
-        let mut peers = match list {
-            Some(list) => list,
+        let members = vec![host.clone()];
+        rivals.takeover = restoration(directory, host.clone(), &listed)?
+            .filter(|it| includes(&members, &it.host))
+            .map(|restoration| Takeover { restoration, address, cluster_name, members, listed });
+        let is_first = StoredPeers::load(&directory.record)?.is_none();
+        let contender = if is_first { Contender::Restored } else { Contender::Restarting };
+        rivals.rank = Some((contender, directory.record.store().0));
+        match list {
+            Some(list) if is_first => (rivals.peers, rivals.required) = (list.clone(), list),
+            Some(list) => rivals.peers.extend(list),
             // A recovered node still knows its old cluster. Without a list, it may be a copy that is meant to run next to that one.
             None if is_first => {
-                let old = record.identity.get::<StoredPeers>(PEERS)?;
-                clusters.extend(old.as_ref().map(|it| ClusterId(it.cluster)));
-                [old.unwrap_or_default().others, split_addresses(seeds)].concat()
+                let old = directory.record.identity.get::<StoredPeers>(PEERS)?;
+                rivals.tolerated = old.as_ref().map(|it| ClusterId(it.cluster));
+                rivals.peers.extend([old.unwrap_or_default().others, split_addresses(seeds)].concat());
             }
-            None => Vec::new(),
-        };
-        let mut known = record.rivals()?;
-        // Leaving a peer out of the list is how an operator says that it is gone.
-        known.retain(|it| !needs_all || peers.contains(it));
-        peers.extend(known.iter().cloned());
-        let contender = if is_first { Contender::Restored } else { Contender::Restarting };
-        Ok(Some(Self { clusters, rank: Some((contender, record.store().0)), peers, needs_all, known }))
+            None => {}
+        }
+        Ok(Some(rivals))
     }
 
-    /// The node waits for the listed rivals. Otherwise its cluster would take over whenever the other one restarts.
-    fn after_defeat(cluster: ClusterId, peers: Vec<String>, list: &[String]) -> Option<Self> {
-        let known = Vec::from_iter(peers.iter().filter(|it| list.contains(it)).cloned());
-        (!peers.is_empty()).then(|| Self {
-            clusters: vec![cluster],
-            rank: None,
-            peers,
-            needs_all: false,
-            known,
-        })
-    }
-
-    /// Returns once the node may start. After the responder is dropped, the node must close connections or answer as a member.
-    pub(super) async fn exclude(
+    /// Returns a rival with the members of its cluster, or `None` once the node may start. After the responder
+    /// is dropped, the node must close connections or answer as a member.
+    pub(super) async fn find(
         &self,
         bound: &BoundNode,
         responder: &BootstrapResponder,
         progress: &Progress,
-    ) -> Result<(), StartError> {
+    ) -> Option<(String, Vec<String>)> {
         if let Some((contender, _)) = self.rank {
             responder.contend(contender);
         }
         progress.report("making sure that no peer runs another cluster");
-        let is_own = |peer: &String| Some(peer) == bound.name.as_ref() || *peer == bound.address.to_string();
-        let peers: Vec<_> = self.peers.iter().filter(|peer| !is_own(peer)).collect();
+        let peers: Vec<_> = self.peers.iter().filter(|peer| !bound.is_at(peer)).collect();
         let (begun, mut warn_at) = (Instant::now(), Instant::now() + WARNING_DELAY);
-        let mut is_confirming = false;
+        let (mut is_confirming, mut stopping) = (false, Vec::new());
         loop {
-            let found = join_all(peers.iter().map(|peer| self.probe(bound, peer))).await;
-            let mut obstacles = Vec::new();
+            let found = join_all(peers.iter().map(|peer| self.probe_all(bound, peer))).await;
+            let (mut obstacles, mut replaced) = (Vec::new(), Vec::new());
             for (&peer, found) in peers.iter().zip(found) {
-                obstacles.push(match found {
-                    Found::Rival => return Err(StartError::OtherCluster(peer.clone())),
-                    Found::Contender => format!("{peer} is about to start a cluster too"),
-                    Found::Starting(why) if begun.elapsed() < STARTING_TIMEOUT => why,
-                    Found::Starting(why) | Found::Silence(why)
-                        if self.needs_all || self.has_lost_to(peer) =>
-                    {
-                        why
-                    }
-                    _ => continue,
-                });
+                let is_required = includes(&self.required, peer);
+                let waits = is_required || begun.elapsed() < STARTING_TIMEOUT;
+                match found {
+                    Found::Rival(members) => return Some((peer.clone(), members)),
+                    Found::Contender => obstacles.push(format!("{peer} is about to start a cluster too")),
+                    Found::Replaced if waits => replaced.push(peer),
+                    Found::Starting(why) if waits => obstacles.push(why),
+                    Found::Silence(why) if is_required && !stopping.contains(&peer) => obstacles.push(why),
+                    _ => {}
+                }
             }
+            // Stop the old cluster only once nothing else keeps this node from serving.
+            if obstacles.is_empty() && !replaced.is_empty() && stopping.is_empty() {
+                responder.take_over(self.takeover.clone());
+                stopping.clone_from(&replaced);
+            }
+            obstacles.extend(replaced.iter().map(|it| format!("{it} still runs the old cluster")));
             match (std::mem::replace(&mut is_confirming, obstacles.is_empty()), is_confirming) {
-                (true, true) => return Ok(()),
+                (true, true) => return None,
                 (false, true) => continue,
                 (_, false) => {}
             }
@@ -152,29 +177,46 @@ impl Rivals {
         }
     }
 
-    fn has_lost_to(&self, peer: &str) -> bool {
-        self.rank.is_none() && self.known.iter().any(|it| it == peer)
-    }
-
-    async fn probe(&self, bound: &BoundNode, peer: &str) -> Found {
-        use ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, NotConnected, UnexpectedEof};
+    /// Probes a peer, and also each of its DNS records, because one name may stand for all nodes.
+    async fn probe_all(&self, bound: &BoundNode, peer: &str) -> Found {
         // A malformed seed leads to no node.
         let Ok(target) = Target::parse(peer) else { return Found::Nothing };
-        let mut probe = Probe::new(&bound.endpoint.ports().network, target).expecting(self.clusters.clone());
-        match probe.request(Request::DESCRIBE).await {
-            Ok(Response::Description(it)) => match it.contender.map(|contender| (contender, it.store)) {
-                Some(rank) if self.rank.is_none_or(|own| rank < own) => Found::Rival,
-                Some(rank) if Some(rank) > self.rank => Found::Contender,
-                None if it.stage == Stage::Starting && self.has_lost_to(peer) => {
-                    Found::Silence(format!("{peer} has run another cluster, and is starting"))
+        let first = self.probe(bound, peer, target).await;
+        if first != Found::Nothing {
+            return first;
+        }
+        let records = resolve_all(&*bound.endpoint.ports().network, peer).await;
+        let records = records.ok().filter(|it| it.len() > 1).unwrap_or_default();
+        let found =
+            join_all(records.into_iter().map(|it| self.probe(bound, peer, Target::Address(it)))).await;
+        found.into_iter().filter(|it| !matches!(it, Found::Silence(_))).max().unwrap_or(first)
+    }
+
+    async fn probe(&self, bound: &BoundNode, peer: &str, target: Target) -> Found {
+        use ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, NotConnected, UnexpectedEof};
+        let mut probe = Probe::new(&bound.endpoint.ports().network, target);
+        let answer = probe.request(Request::DESCRIBE).await;
+        let other = probe.cluster().filter(|(it, _)| *it != self.cluster && Some(*it) != self.tolerated);
+        match (answer, other) {
+            (Ok(Response::Description(it)), Some(other)) => self.compare(bound, &mut probe, other, &it).await,
+            (Ok(Response::Description(it)), None) => {
+                match it.contender.map(|contender| (contender, it.store)) {
+                    Some(rank) if self.rank.is_none_or(|own| rank < own) => Found::Rival(Vec::new()),
+                    Some(rank) if Some(rank) > self.rank => Found::Contender,
+                    None if self.rank.is_none() && it.stage == Stage::Starting => {
+                        match it.stored_cluster.map(u128::from_be_bytes) {
+                            Some(stored) if stored == 0 || stored == self.cluster.0 => Found::Nothing,
+                            _ => Found::Silence(format!("{peer} has run another cluster, and is starting")),
+                        }
+                    }
+                    _ => Found::Nothing,
                 }
-                _ => Found::Nothing,
-            },
-            Ok(response) if response.is_temporary() => Found::Starting(format!("{peer}: {response}")),
-            Ok(response) => Found::Silence(format!("{peer}: {response}")),
-            Err(unsent) => match unsent.kind {
-                Probe::OTHER_CLUSTER => Found::Rival,
-                ConnectionRefused if self.known.iter().any(|it| it == peer) => {
+            }
+            (Ok(response), _) if response.is_temporary() => Found::Starting(format!("{peer}: {response}")),
+            (Ok(_), Some((_, members))) => Found::Rival(members),
+            (Ok(response), None) => Found::Silence(format!("{peer}: {response}")),
+            (Err(unsent), _) => match unsent.kind {
+                ConnectionRefused if includes(&self.known, peer) => {
                     Found::Silence(format!("{peer} has run another cluster, and is down"))
                 }
                 ConnectionRefused => Found::Nothing,
@@ -182,5 +224,35 @@ impl Rivals {
                 _ => Found::Silence(unsent.why),
             },
         }
+    }
+
+    /// Decides what a peer that runs another cluster means for this node.
+    async fn compare(
+        &self,
+        bound: &BoundNode,
+        probe: &mut Probe,
+        (other, members): (ClusterId, Vec<String>),
+        peer: &Description,
+    ) -> Found {
+        let mut claims_this_node = members.iter().any(|it| bound.is_at(it));
+        if let Some(takeover) = self.takeover.clone().map(Box::new) {
+            match probe.request(Request::Judge { takeover, is_final: false }).await {
+                Ok(Response::Done(_)) => return Found::Replaced,
+                Ok(Response::Refused(_)) => {}
+                // Release 5a67fd69, the first that reports its health, stops once this node runs.
+                Ok(Response::Unsupported(_)) => claims_this_node &= peer.health.is_none(),
+                Ok(response) => return Found::Starting(response.to_string()),
+                Err(unsent) => return Found::Starting(unsent.why),
+            }
+        }
+        let is_rival = match (self.rank, self.successor) {
+            // This node has no writes to lose yet, and its list says that the peer belongs to its cluster.
+            (Some((Contender::Restored, _)), _) => true,
+            (None, Some(successor)) => successor == other || are_related(successor, other),
+            _ if is_named_apart(self.cluster_name.as_deref(), peer.cluster_name.as_deref()) => false,
+            (None, None) => true,
+            (Some(_), _) => claims_this_node || is_recovered(other) && are_related(other, self.cluster),
+        };
+        if is_rival { Found::Rival(members) } else { Found::Nothing }
     }
 }

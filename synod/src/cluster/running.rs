@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use synod_tcp::Network;
 
 use crate::net::rpc::Link;
 use crate::replica::group::DefaultReplica;
@@ -15,7 +14,6 @@ pub(crate) struct RunningNode {
     pub(crate) group: Arc<DefaultReplica>,
     pub(crate) link: Link,
     pub(crate) lifecycle: Arc<Lifecycle>,
-    pub(crate) network: Arc<dyn Network>,
     #[cfg(feature = "http")]
     pub(crate) hosts_groups: bool,
     #[cfg(feature = "membership")]

@@ -8,8 +8,9 @@ use async_trait::async_trait;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 
+use crate::address::is_same;
 use crate::net::rpc::{
-    Calls, Link, Request, Response, Responses, Router, Rpc, Server, Stopping, Target, serve,
+    Calls, Link, Relay, Request, Response, Responses, Router, Rpc, Server, Stopping, Target, serve,
 };
 use crate::replica::group::DefaultReplica;
 use crate::replica::launch::StartedReplica;
@@ -20,11 +21,14 @@ use crate::services::permissions::authorize;
 pub(crate) fn open(node: &StartedReplica, handler: Arc<dyn Rpc>) -> Link {
     let StartedReplica { group, lifecycle, options, ports, .. } = node;
     let (gate, roster) = (Arc::clone(&lifecycle.gate), Arc::clone(group));
+    let (network, members) = (Arc::clone(&ports.network), Arc::clone(group));
     let server = Server {
         handler: Arc::new(Gated { handler: Arc::clone(&handler), group: Arc::clone(group), gate }),
         authorize,
         cluster: Some(group.identity.cluster),
         members: Box::new(move || roster.changes.roster()),
+        store: Some(group.store.0),
+        relay: Some(Relay { network, locate: Box::new(move |member| locate(&members, member)) }),
         max_command_bytes: options.driver.max_frame_bytes,
         shutdown: lifecycle.shutdown.clone(),
     };
@@ -32,6 +36,16 @@ pub(crate) fn open(node: &StartedReplica, handler: Arc<dyn Rpc>) -> Link {
     let router = node.router(Vec::new());
     let local = Local { handler, group: Arc::clone(group), router, lifecycle: Arc::clone(lifecycle) };
     Link::new(Arc::new(local), node.environment.clone())
+}
+
+/// Where this node reaches the member that is connected at this `host:port`, or else advertises it.
+fn locate(group: &DefaultReplica, wanted: &str) -> Option<SocketAddr> {
+    let members = group.members();
+    let reached =
+        |id| if id == group.identity.id { Some(group.address) } else { group.changes.peers.reached(id) };
+    let running = || members.iter().filter_map(|(id, member)| Some((reached(id)?, member)));
+    let found = running().find(|(address, _)| is_same(&address.to_string(), wanted));
+    Some(found.or_else(|| running().find(|(_, it)| is_same(&group.changes.advertised(it), wanted)))?.0)
 }
 
 /// Counts the requests in progress, so that a stopping node can answer them first, and refuses new ones.

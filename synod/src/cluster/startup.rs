@@ -408,7 +408,7 @@ async fn expose(
     seeds: Vec<String>,
     program: Program,
 ) -> RunningNode {
-    let StartedReplica { group, lifecycle, ports, .. } = node;
+    let StartedReplica { group, lifecycle, .. } = node;
     if node.options.autopilot.is_some() {
         lifecycle.spawn(follow_advice(Arc::clone(group)));
     }
@@ -421,7 +421,6 @@ async fn expose(
         link: serve::open(node, handler),
         group: Arc::clone(group),
         lifecycle: Arc::clone(lifecycle),
-        network: Arc::clone(&ports.network),
         #[cfg(feature = "http")]
         hosts_groups: false,
         #[cfg(feature = "membership")]

@@ -6,6 +6,7 @@ mod connection;
 pub(crate) mod dial;
 pub(crate) mod known;
 mod probe;
+pub(crate) mod relay;
 pub(crate) mod route;
 mod router;
 mod server;
@@ -39,7 +40,7 @@ pub(crate) use connection::Unsent;
 pub(crate) use dial::Target;
 pub(crate) use probe::Probe;
 pub(crate) use router::Router;
-pub(crate) use server::{Clients, Roster, Server, refuse, serve};
+pub(crate) use server::{Clients, Relay, Roster, Server, refuse, serve};
 
 /// Returns the request to execute for a caller, or why the caller may not make it.
 pub(crate) type Authorize = fn(&Caller, Request) -> Result<Request, Denial>;

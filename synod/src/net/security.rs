@@ -47,6 +47,8 @@ pub(crate) struct Client {
     pub(crate) stream: Box<dyn Stream>,
     pub(crate) from: SocketAddr,
     pub(crate) caller: Caller,
+    /// The member to which the caller wants to be relayed.
+    pub(crate) relay_to: Option<String>,
 }
 
 /// A node's TLS credentials and its rule for plaintext. By default, there is no TLS, and plaintext is allowed only on loopback.

@@ -14,9 +14,10 @@ use synod_transport::ids::NodeId;
 use tokio::time::timeout;
 
 use super::group::DefaultReplica;
-use super::group::claims::CONTESTED;
+use crate::address::includes;
 use crate::base::message::health::Cause;
-use crate::net::rpc::{Beacon, Probe, Request, Response, Target};
+use crate::base::message::takeover::TAKEN_OVER;
+use crate::net::rpc::{Beacon, InitialCluster, Probe, Request, Response, Target};
 use crate::storage::recovery::is_recovered;
 
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -32,7 +33,8 @@ pub(super) async fn send(group: Arc<DefaultReplica>, network: Arc<dyn Network>, 
         ticks.tick().await;
         let (receivers, all) = receivers(&group, &group.list);
         // Beacons don't help if this node boots first after a power cut.
-        let has_outgrown_list = all.len() > 1 && all.get(..1) == Some(&group.list);
+        let has_outgrown_list =
+            all.len() > 1 && group.list.len() == 1 && all.first().is_some_and(|it| includes(&group.list, it));
         group.changes.health.set(Cause::MayCreateCluster, has_outgrown_list && !join_only);
         let probe = |member: String| {
             let new = || Some((Probe::new(&network, Target::parse(&member).ok()?), 0));
@@ -48,8 +50,8 @@ pub(super) async fn send(group: Arc<DefaultReplica>, network: Arc<dyn Network>, 
             // Ignore failures: most beacons reach nobody, and `watch_peers` warns of that. A slow connection is kept for the next beacon.
             let sent = timeout(INTERVAL, probe.request(Request::Beacon(Box::new(beacon)))).await;
             *silent = if sent.is_ok() { 0 } else { *silent + 1 };
-            if matches!(sent, Ok(Ok(Response::Done(reply))) if reply == CONTESTED) {
-                group.contest(probe).await;
+            if matches!(sent, Ok(Ok(Response::Done(reply))) if reply == TAKEN_OVER) {
+                group.rivalry.encounter(member);
             }
         }))
         .await;
@@ -64,15 +66,12 @@ fn receivers(group: &DefaultReplica, list: &[String]) -> (Vec<String>, Vec<Strin
     let mut all = group.advertised();
     // A restored or recovered node has no members yet, and may be missing from the lists of its peers.
     if others().next().is_none() && members.votes(own) && is_recovered(group.identity.cluster) {
-        let peers = Vec::from_iter(list.iter().filter(|it| !all.contains(it)).cloned());
+        let peers = Vec::from_iter(list.iter().filter(|it| !includes(&all, it)).cloned());
         all.extend(peers.iter().cloned());
         return (peers, all);
     }
     // A node that bootstrapped the cluster alone gets beacons even while it seems connected: idle connections outlive a host that has lost power.
-    let founder = match group.initial_cluster.as_ref().map(|it| it.founders.as_slice()) {
-        Some([(_, address, name)]) => Some(name.clone().unwrap_or_else(|| address.to_string())),
-        _ => None,
-    };
+    let founder = group.initial_cluster.as_ref().and_then(InitialCluster::lone_founder);
     let may_be_empty = |(id, it): &(NodeId, &Member)| {
         group.changes.peers.reached(*id).is_none() || founder == Some(advertised(it))
     };

@@ -88,11 +88,11 @@ impl Changes {
         self.replica.view.clone().wait_for(|view| view.members.0 != since).await.ok().map(drop)
     }
 
-    /// A member's address and host name. A member with a name may have moved without telling the cluster, so its connected address is preferred.
+    /// A member's address and host name. A member may have moved without telling the cluster, so its connected address is preferred.
     pub(crate) fn locate(&self, id: NodeId) -> Option<(SocketAddr, Option<String>)> {
         let member = *self.replica.view.borrow().members.1.get(id)?;
-        let name = self.names.of(member.store);
-        Some((name.as_ref().and_then(|_| self.peers.reached(id)).unwrap_or(member.address), name))
+        let connected = self.peers.reached(id).filter(|it| !self.names.is_alias(member.store, *it));
+        Some((connected.unwrap_or(member.address), self.names.of(member.store)))
     }
 
     /// How to dial a member.

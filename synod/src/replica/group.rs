@@ -1,6 +1,6 @@
 //! One running instance of a protocol with its service, and its responses to requests.
 
-pub(super) mod claims;
+pub(super) mod takeover;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -64,12 +64,12 @@ pub(crate) struct DefaultReplica {
     pub(crate) versions: Versions,
     /// Set when another group has written to this node's disk. That advances the node's progress, so that peers recognise an earlier disk image as old.
     pub(crate) other_writes: Arc<AtomicBool>,
-    /// Since when the cluster has had leaders, in microseconds since 1970.
-    pub(super) serving_since: watch::Sender<Option<u64>>,
     /// The peers that this node was given for `bootstrap`.
     pub(super) list: Vec<String>,
     pub(super) cluster_name: Option<String>,
-    pub(super) defeat: watch::Sender<Option<claims::Defeat>>,
+    pub(super) rivalry: takeover::Rivalry,
+    /// Set while the advertised IP address doesn't lead to this node.
+    pub(super) stale_address: watch::Sender<Option<String>>,
     /// Why the node was told to stop.
     pub(crate) reason: Arc<OnceLock<String>>,
 }
@@ -171,7 +171,12 @@ impl DefaultReplica {
         let health = self.changes.health.get();
         let (own, has_failure) = (health.of(DEFAULT_GROUP), self.other_failure.borrow().is_some());
         NodeDetails {
-            problems: health.causes.iter().map(ToString::to_string).collect(),
+            problems: health
+                .causes
+                .iter()
+                .map(ToString::to_string)
+                .chain(self.stale_address.borrow().clone())
+                .collect(),
             is_unhealthy: own.store.or(own.restart).is_some() || !health.stalled.is_empty() || has_failure,
             id: self.identity.id.get(),
             versions: self.versions.list(&self.changes),
@@ -254,7 +259,9 @@ impl DefaultReplica {
             is_full: health.causes.contains(&Cause::DiskFull),
             is_stalled: !health.stalled.is_empty(),
             health: Some(health),
-            serving_since: *self.serving_since.borrow(),
+            restoration: self.rivalry.restoration.borrow().clone(),
+            stored_cluster: None,
+            caller_moved_to: self.changes.names.moved_to(StoreId(caller)),
             contender: None,
             cluster_name: self.cluster_name.clone(),
             program: self.versions.own(),
@@ -349,11 +356,13 @@ impl Rpc for DefaultReplica {
                 self.describe(0, None, Box::pin(self.changes.health.check_up(committed)).await)
             }
             Request::Beacon(beacon) => self.answer_beacon(&beacon),
-            Request::Contest(claim) => Box::pin(self.answer_contest(*claim)).await,
-            Request::Yield(rivals) => {
-                self.yield_to(rivals, false);
-                Response::Done(Bytes::new())
-            }
+            Request::Takeover => Response::postcard(&self.takeover()),
+            Request::Judge { takeover, is_final } => self.judge(*takeover, is_final),
+            Request::Contest(claim) => match Box::pin(self.answer_contest(*claim)).await {
+                Some(own) => Response::postcard(&own),
+                None => Response::Refused("this node has replaced no member".to_owned()),
+            },
+            Request::Yield(_) => Response::Refused("this release stops only for a takeover".to_owned()),
             Request::Overview => self.require_leader().map_or_else(|redirect| redirect, |_| self.overview()),
             // Boxed, so that this future stays small.
             request => Box::pin(self.administer(request)).await,

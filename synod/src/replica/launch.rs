@@ -24,6 +24,7 @@ use super::changes::Changes;
 use super::clock::Clock;
 use super::erased::AnyService;
 use super::group::DefaultReplica;
+use super::group::takeover::Rivalry;
 use super::health::LocalHealth;
 use super::lifecycle::Lifecycle;
 use super::metrics;
@@ -38,7 +39,7 @@ use super::upkeep::compaction::LocalReplica;
 use super::upkeep::shrinking::{LogFiles, Shrinker};
 use super::versions::Versions;
 use super::{beacon, checkpoint, introduction, peers, preference, probe, rivalry, trace_file};
-use crate::address::{is_same_family, resolve_all};
+use crate::address::{includes, is_same_family, resolve_all};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
 use crate::base::message::health::DEFAULT_GROUP;
@@ -95,6 +96,16 @@ impl BoundNode {
     /// Whether the node was told how others reach it.
     pub(crate) fn is_advertised(&self) -> bool {
         self.name.is_some() || self.options.advertise.is_some()
+    }
+
+    /// The `host:port` that the node advertises.
+    pub(crate) fn host(&self) -> String {
+        self.name.clone().unwrap_or_else(|| self.address.to_string())
+    }
+
+    /// Whether this is a spelling of the node's name or address.
+    pub(crate) fn is_at(&self, peer: &str) -> bool {
+        includes(&[self.host(), self.address.to_string()], peer)
     }
 
     /// Fails unless the node's protocol and database fit this cluster, in which it has no node identity yet.
@@ -177,13 +188,25 @@ impl BoundNode {
         }
     }
 
-    async fn assemble(&mut self, directory: Directory, service: AnyService) -> Result<Assembled, StartError> {
+    async fn assemble(
+        &mut self,
+        mut directory: Directory,
+        service: AnyService,
+    ) -> Result<Assembled, StartError> {
         let identity = directory.record.node_identity.ok_or(StartError::New)?;
         self.engine.tag.check(identity.cluster)?;
         let (store, incarnation) = (directory.record.store(), directory.record.identity.incarnation);
         let (path, resolved) = (self.options.trace.clone(), self.name.as_ref().map(|_| self.address));
-        let name = self.options.cluster_name.take();
+        let (name, host, list) = (self.options.cluster_name.take(), self.host(), self.list.clone());
+        let network = Arc::clone(&self.endpoint.ports().network);
         let open = move || -> Result<_, StartError> {
+            let rivalry = Rivalry {
+                network,
+                restoration: watch::Sender::new(rivalry::restoration(&mut directory, host, &list)?),
+                undone: directory.record.superseded()?,
+                encounters: watch::Sender::default(),
+                accepted: watch::Sender::default(),
+            };
             let mut parts = directory.into_parts()?;
             parts.record.set_address(resolved)?;
             let trace = path.map(|path| {
@@ -195,29 +218,22 @@ impl BoundNode {
                 Lineage::load(&parts.record.identity)?,
                 parts.record.name_cluster(name.or(parts.is_unused.then(String::new)))?,
             );
-            Ok((Sources::load(&parts.record)?, parts, trace.transpose()?, peers))
+            Ok((Sources::load(&parts.record)?, parts, trace.transpose()?, peers, rivalry))
         };
-        let (sources, parts, trace, (names, initial_cluster, lineage, name)) =
+        let (sources, parts, trace, (names, initial_cluster, lineage, name), rivalry) =
             self.environment.blocking(open).await?;
         self.options.cluster_name = name;
         parts.monitor.volume.fit(&mut self.options);
         let tcp = self.tcp_options(identity, (store, incarnation), &lineage);
         let network =
             TcpTransport::bind_on(self.endpoint.ports().channel(Channel::Consensus), tcp.clone()).await?;
-        Ok(self.drive(Setup {
-            identity,
-            parts,
-            names,
-            initial_cluster,
-            tcp,
-            network,
-            service,
-            trace,
-            sources,
-        })?)
+        Ok(self.drive(
+            Setup { identity, parts, names, initial_cluster, tcp, network, service, trace, sources },
+            rivalry,
+        )?)
     }
 
-    fn drive(&self, setup: Setup) -> Result<Assembled, RestoreError> {
+    fn drive(&self, setup: Setup, rivalry: Rivalry) -> Result<Assembled, RestoreError> {
         let Setup { identity, parts, names, initial_cluster, tcp, network, service, trace, sources } = setup;
         let Parts { mut log, mut snapshots, summary, record, monitor, is_unused } = parts;
         let (options, store, incarnation) = (&self.options, record.store(), record.identity.incarnation);
@@ -269,8 +285,8 @@ impl BoundNode {
             shrinker: Shrinker::new(LogFiles::Own(monitor.clone()), options, self.environment.clone()),
             versions: Versions::default(),
             other_writes: Arc::default(),
-            serving_since: watch::Sender::new(None),
-            defeat: watch::Sender::new(None),
+            stale_address: watch::Sender::new(None),
+            rivalry,
         };
         // The driver logs errors, and the status names them.
         let driver = Box::pin(async move { drop(driver.await) });
@@ -396,7 +412,6 @@ impl BoundNode {
         started.lifecycle.spawn(rivalry::run(
             Arc::clone(&started.group),
             started.router(Vec::new()),
-            Arc::clone(&endpoint.ports().network),
             record.clone(),
         ));
         let (driver, checkpoint) = (tokio::spawn(driver), tokio::spawn(checkpoint));
@@ -433,6 +448,7 @@ impl StartedReplica {
     /// A router to the other members of this cluster, and to `seeds`.
     pub(crate) fn router(&self, seeds: Vec<String>) -> Router {
         Router::new(Arc::clone(&self.ports.network), seeds, Some(self.group.identity.cluster))
+            .except(self.group.store.0)
     }
 
     fn follow_preference(&self) {

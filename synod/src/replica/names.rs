@@ -3,6 +3,7 @@
 //! They aren't in the log: a node needs them before it has a quorum, and a configuration has no room for them. Instead, peers
 //! [tell each other](super::probe), and each stores what it knows. A member's address is where it was last known to be.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use synod_membership::configuration::{Configuration, Member, StoreId};
@@ -10,18 +11,32 @@ use synod_tcp::{Peers, parse_address};
 use synod_transport::ids::NodeId;
 use tokio::sync::watch;
 
+use crate::address::is_same;
 use crate::storage::record::HostNames;
 
 #[derive(Clone)]
 pub(crate) struct Names {
     own: StoreId,
     host_names: watch::Sender<HostNames>,
+    /// For each member without a name that is connected at another address than it advertises: that address,
+    /// and whether the advertised one is stale. A host may also have two addresses.
+    pub(super) second_addresses: watch::Sender<BTreeMap<u64, (SocketAddr, bool)>>,
 }
 
 impl Names {
     pub(crate) fn new(own: StoreId, name: Option<String>, mut host_names: HostNames) -> Self {
         host_names.insert(own.0, name);
-        Self { own, host_names: watch::Sender::new(host_names) }
+        Self { own, host_names: watch::Sender::new(host_names), second_addresses: watch::Sender::default() }
+    }
+
+    /// Where a member is, if its advertised IP address has turned out to be stale.
+    pub(super) fn moved_to(&self, store: StoreId) -> Option<SocketAddr> {
+        self.second_addresses.borrow().get(&store.0).filter(|(_, is_stale)| *is_stale).map(|it| it.0)
+    }
+
+    /// Whether a member that is connected at this address also answers at its advertised one.
+    pub(super) fn is_alias(&self, store: StoreId, address: SocketAddr) -> bool {
+        self.second_addresses.borrow().get(&store.0) == Some(&(address, false))
     }
 
     pub(super) fn host_names(&self) -> watch::Receiver<HostNames> {
@@ -73,10 +88,13 @@ impl Names {
     pub(crate) fn predecessors(&self, members: &Configuration, id: NodeId) -> Vec<NodeId> {
         let Some(own) = members.get(id) else { return Vec::new() };
         let uses_names = members.iter().any(|(_, member)| self.of(member.store).is_some());
-        let is_same = |it: &Member| match self.of(it.store) {
-            Some(name) => Some(name) == self.of(own.store),
-            None => it.address == own.address && (self.knows(it.store) || !uses_names),
+        let is_replaced = |it: &Member| match self.of(it.store) {
+            Some(name) => is_same(&name, &self.of(own.store).unwrap_or_else(|| own.address.to_string())),
+            None => {
+                is_same(&it.address.to_string(), &own.address.to_string())
+                    && (self.knows(it.store) || !uses_names)
+            }
         };
-        members.iter().filter(|(other, it)| *other < id && is_same(it)).map(|(other, _)| other).collect()
+        members.iter().filter(|(other, it)| *other < id && is_replaced(it)).map(|(other, _)| other).collect()
     }
 }

@@ -8,10 +8,9 @@ use synod_transport::store::StoreError;
 use tokio::time::sleep;
 
 use super::group::DefaultReplica;
+pub(crate) use crate::storage::record::PEERS;
 use crate::storage::record::{NodeRecord, SharedRecord};
 
-/// The name of the record.
-pub(crate) const PEERS: &str = "peers";
 /// The pause after a write has failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -43,16 +42,20 @@ impl StoredPeers {
     }
 }
 
-/// Stores the peers and their names whenever they change.
+/// Stores the peers, their names and the cluster's restoration whenever they change.
 pub(crate) async fn store(group: Arc<DefaultReplica>, record: SharedRecord) {
     let (mut host_names, identity, store) = (group.changes.names.host_names(), group.identity, group.store.0);
+    let mut restorations = group.rivalry.restoration.subscribe();
     loop {
+        let restoration = restorations.borrow_and_update().clone();
         let names = host_names.borrow_and_update().clone();
         let (version, members) = (group.changes.version(), group.members());
         let others: Vec<_> = group.others().iter().map(ToString::to_string).collect();
         let is_only_voter = members.iter().all(|(id, _)| members.votes(id) == (id == identity.id))
             && members.votes(identity.id);
         let stored = record.with(move |record| {
+            // This comes first, because the peers' record ends a restored node's first start.
+            record.set_restoration(restoration.as_ref())?;
             record.set_names(names)?;
             let mut peers = StoredPeers::load(record)?.unwrap_or_default();
             peers.ids.retain(|id| *id != identity.id.get());
@@ -72,6 +75,7 @@ pub(crate) async fn store(group: Arc<DefaultReplica>, record: SharedRecord) {
             biased;
             changed = group.changes.changed(version) => if changed.is_none() { return },
             _ = host_names.changed() => {}
+            _ = restorations.changed() => {}
         }
     }
 }

@@ -39,11 +39,14 @@ pub(crate) async fn round(group: &DefaultReplica, router: &Router) {
         name: group.changes.names.of(group.store),
         is_confirming: false,
     };
-    join_all(targets.iter().map(async |target| {
+    let moves = join_all(targets.iter().map(async |target| {
         let sent = Instant::now();
         let response = router.request_to(target, request.clone()).await;
         group.versions.learn(&group.changes, target, &response);
-        let Response::Description(peer) = response else { return };
+        let Response::Description(peer) = response else { return None };
+        if peer.restoration.is_some() && group.rivalry.restoration.borrow().is_none() {
+            group.rivalry.restoration.send_replace(peer.restoration);
+        }
         let members = group.members();
         if let Some((id, _)) =
             members.iter().find(|(_, it)| it.store.0 == peer.store && it.store != group.store)
@@ -63,8 +66,36 @@ pub(crate) async fn round(group: &DefaultReplica, router: &Router) {
             }
         }
         group.changes.names.learn(peer.store, peer.names, &members);
+        peer.caller_moved_to
     }))
     .await;
+    let stale = moves.into_iter().flatten().find(|it| *it != group.address).map(|new| {
+        format!(
+            "the advertised address {} is stale, and peers reach the node at {new}; correct `bootstrap` or \
+             `advertise`, and restart the node",
+            group.address
+        )
+    });
+    if group.stale_address.send_replace(stale.clone()) != stale {
+        stale.inspect(|problem| tracing::warn!(node = %group.identity.id, "{problem}"));
+    }
+}
+
+/// Dials the advertised IP address of each member that is connected at another one.
+async fn verify_addresses(group: &DefaultReplica, router: &Router) {
+    let (changes, members) = (&group.changes, group.members());
+    let verify = async |id: NodeId| {
+        let member = *members.get(id).filter(|it| changes.names.of(it.store).is_none())?;
+        let connected = changes.peers.reached(id).filter(|it| *it != member.address)?;
+        let answers_at = async |address| {
+            let response = router.request_at(address, Request::DESCRIBE).await;
+            matches!(response, Response::Description(it) if it.store == member.store.0)
+        };
+        answers_at(connected).await.then_some(())?;
+        Some((member.store.0, (connected, !answers_at(member.address).await)))
+    };
+    let found = join_all(members.ids().ids().to_vec().into_iter().map(verify)).await;
+    changes.names.second_addresses.send_replace(found.into_iter().flatten().collect());
 }
 
 /// Runs a probe round periodically, and whenever the members change.
@@ -72,6 +103,7 @@ pub(crate) async fn keep(group: Arc<DefaultReplica>, router: Arc<Router>) {
     loop {
         let version = group.changes.version();
         round(&group, &router).await;
+        verify_addresses(&group, &router).await;
         // A new node probes more often, because the leader may not be able to reach it before learning its name.
         let is_new = group.others().is_empty() && !group.members().votes(group.identity.id);
         let pause = if is_new { group.election_timeout / 2 } else { group.election_timeout * PROBE_TIMEOUTS };

@@ -29,7 +29,6 @@ pub(super) struct Report {
     pub(super) health: NodeHealth,
     /// The members to which it has no connection.
     pub(super) unreached: Vec<NodeId>,
-    pub(super) serving_since: Option<u64>,
 }
 
 /// The reports of the nodes that have answered.

@@ -1,94 +1,143 @@
-//! Stops one of two clusters that serve the same clients: they have a common origin, or each other's nodes in their lists of peers.
-//! `synod/spec/Rivalry.tla` specifies it.
+//! Stops a cluster once a restore or a recovery has replaced one of its current members.
 //!
-//! They meet when one calls a missing member or a listed peer, and a node of the other answers. The cluster that has been serving for longer goes on.
-//! So forgotten old nodes don't stop a restored cluster, and a restore doesn't stop a cluster that is still in use.
+//! The cluster finds that out itself: its [beacons](super::beacon) to the missing member reach the restored
+//! node. Clusters that merely call it, or list its nodes, never stop it.
 
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use synod_replica::internal::steps::voters;
-use synod_tcp::Network;
+use synod_transport::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
 use super::group::DefaultReplica;
-use super::reports::Depth;
+use super::peers::StoredPeers;
+use crate::address::{includes, is_same};
 use crate::base::error::StartError;
-use crate::net::rpc::{Probe, Request, Router, Target};
-use crate::storage::record::SharedRecord;
+use crate::base::message::takeover::{Restoration, Takeover, is_named_apart};
+use crate::base::quorum::is_majority;
+use crate::net::rpc::{Probe, Request, Response, Router, Stage, Target};
+use crate::storage::directory::Directory;
+use crate::storage::record::{SharedRecord, Superseded};
+use crate::storage::recovery::is_recovered;
 
-/// After this many election timeouts without a leader, a cluster no longer counts as serving.
-const LAPSE_TIMEOUTS: u32 = 10;
-/// How many election timeouts pass between two calls of the listed peers that aren't members.
-const CALL_TIMEOUTS: u32 = 4;
-
-/// Tracks since when the cluster has been serving, and stops this node once it has lost to another cluster.
-pub(super) async fn run(
-    group: Arc<DefaultReplica>,
-    router: Router,
-    network: Arc<dyn Network>,
-    record: SharedRecord,
-) {
-    let mut defeats = group.defeat.subscribe();
-    let defeat = tokio::select! {
-        biased;
-        defeat = async { defeats.wait_for(Option::is_some).await.ok()?.clone() } => defeat,
-        () = track_tenure(&group) => None,
-        () = call_list(&group, &network) => None,
+/// How this directory's cluster began, if it was restored or recovered. This blocks.
+///
+/// The host is fixed at the first start. It changes only while the node is still alone and lists other
+/// peers, as when an operator has looked at the data on another port first.
+pub(crate) fn restoration(
+    directory: &mut Directory,
+    host: String,
+    list: &[String],
+) -> Result<Option<Restoration>, StartError> {
+    let Some(identity) = directory.record.node_identity.filter(|it| is_recovered(it.cluster)) else {
+        return Ok(None);
     };
-    let Some(defeat) = defeat else { return };
-    let why = StartError::OtherCluster(defeat.rivals.first().cloned().unwrap_or_default()).to_string();
-    tracing::error!("{why}");
-    let rivals = defeat.rivals.clone();
-    let tell = async |member| router.request_to(&member, Request::Yield(defeat.rivals.clone())).await;
-    let members = group.others().into_iter().filter(|_| defeat.is_of_cluster);
-    // A member that misses this has lost a part of its quorum, and may still meet the other cluster itself.
-    let (stored, _) = tokio::join!(
+    let cluster = identity.cluster.0.to_be_bytes();
+    let stored = directory.record.restoration()?.filter(|it| it.cluster == cluster);
+    let may_move = StoredPeers::load(&directory.record)?.is_none() || list.len() > 1 && includes(list, &host);
+    Ok(match directory.alone_since()?.filter(|_| may_move) {
+        Some(since) => Some(Restoration { cluster, index: stored.map_or(since.get(), |it| it.index), host }),
+        None => stored,
+    })
+}
+
+/// Examines the clusters that this node encounters, and stops the node if one of them takes precedence.
+pub(super) async fn run(group: Arc<DefaultReplica>, router: Router, record: SharedRecord) {
+    let mut accepted = group.rivalry.accepted.subscribe();
+    let found = tokio::select! {
         biased;
-        timeout(group.changes.health.overdue_after, record.with(move |record| record.set_rivals(&rivals))),
-        timeout(group.election_timeout, join_all(members.map(tell))),
-    );
+        told = async { accepted.wait_for(Option::is_some).await.ok()?.clone() } => told.map(superseded),
+        found = examine(&group, &router) => found,
+    };
+    let Some((rivals, superseded)) = found else { return };
+    let why = StartError::OtherCluster(rivals.first().cloned().unwrap_or_default()).to_string();
+    tracing::error!("{why}");
+    let store = record.with(move |it| it.set_superseded(superseded).and_then(|()| it.set_rivals(&rivals)));
+    let stored = timeout(group.changes.health.overdue_after, store).await;
     if !matches!(stored, Ok(Ok(()))) {
         tracing::warn!(?stored, "cannot store the members of that cluster, so the next start won't ask them");
     }
     group.end(why).await;
 }
 
-async fn track_tenure(group: &DefaultReplica) {
-    while group.status.clone().wait_for(|it| it.leader.is_some()).await.is_ok() {
-        // Inherit the time from the voters, so that it outlasts a rolling restart. A learner never notices that its leader has gone.
-        let now = group.changes.clock.own_micros();
-        let known = voters(&group.members()).into_iter().chain(group.status.borrow().leader).collect();
-        let reports = group.changes.reports(known, Depth::Patient).await;
-        group
-            .serving_since
-            .send_replace(Some(reports.0.values().filter_map(|it| it.serving_since).fold(now, u64::min)));
-        let mut leaderless = 0;
-        while leaderless < LAPSE_TIMEOUTS {
-            group.ticks.next(group.election_timeout).await;
-            leaderless = if group.status.borrow().leader.is_some() { 0 } else { leaderless + 1 };
+/// The members of the cluster that stops this node, and its takeover if it has made one.
+type Rival = (Vec<String>, Option<Superseded>);
+
+fn superseded((takeover, member): (Takeover, NodeId)) -> Rival {
+    (takeover.members, Some(Superseded { by: takeover.restoration.cluster, member: member.get() }))
+}
+
+async fn examine(group: &DefaultReplica, router: &Router) -> Option<Rival> {
+    let mut encounters = group.rivalry.encounters.subscribe();
+    loop {
+        encounters.wait_for(|it| !it.is_empty()).await.ok()?;
+        for peer in group.rivalry.encounters.send_replace(Vec::new()) {
+            let Ok(target) = Target::parse(&peer) else { continue };
+            let mut probe = Probe::new(&group.rivalry.network, target);
+            // After a failure, the next beacon leads here again.
+            let rival = match group.is_lone_founder() {
+                true => find_original(group, &mut probe).await,
+                false => accept_takeover(group, router, &mut probe).await.map(superseded),
+            };
+            if rival.is_some() {
+                return rival;
+            }
         }
-        group.serving_since.send_replace(None);
+        sleep(group.election_timeout / 2).await;
     }
 }
 
-/// On the leader: looks for a rival among the listed peers that aren't members. Those get no [beacons](super::beacon).
-async fn call_list(group: &DefaultReplica, network: &Arc<dyn Network>) {
-    let interval = group.election_timeout.saturating_mul(CALL_TIMEOUTS);
-    let call = async |peer: Target| {
-        let mut probe = Probe::new(network, peer.clone()).expecting(vec![group.identity.cluster]);
-        let asked = timeout(interval, probe.request(Request::DESCRIBE)).await;
-        if matches!(asked, Ok(Err(unsent)) if unsent.kind == Probe::OTHER_CLUSTER) {
-            group.contest(&mut Probe::new(network, peer)).await;
-        }
+/// This node's configuration may be outdated, so every member that answers must agree.
+async fn accept_takeover(
+    group: &DefaultReplica,
+    router: &Router,
+    peer: &mut Probe,
+) -> Option<(Takeover, NodeId)> {
+    let Response::Done(reply) = peer.request(Request::Takeover).await.ok()? else { return None };
+    let takeover = postcard::from_bytes::<Option<Takeover>>(&reply).ok()??;
+    // A member that is connected has only moved to another address.
+    let replaced = group.replaced_by(&takeover).filter(|it| group.changes.peers.reached(*it).is_none())?;
+    let members = group.members();
+    let others =
+        || members.ids().ids().to_vec().into_iter().filter(|it| ![replaced, group.identity.id].contains(it));
+    let ask = async |member: NodeId, is_final| {
+        let request = Request::Judge { takeover: Box::new(takeover.clone()), is_final };
+        Some((member, router.request_to(&group.changes.target(member)?, request).await))
     };
-    loop {
-        sleep(interval).await;
-        if group.require_leader().is_ok() {
-            let members = group.advertised();
-            let others = group.list.iter().filter(|it| !members.contains(it));
-            join_all(Vec::from_iter(others.filter_map(|it| Target::parse(it).ok())).into_iter().map(call))
-                .await;
+    let mut agreeing = vec![group.identity.id];
+    for (member, answer) in join_all(others().map(|it| ask(it, false))).await.into_iter().flatten() {
+        match answer {
+            Response::Done(_) => agreeing.push(member),
+            Response::Refused(_) => return None,
+            _ => {}
         }
     }
+    // The silent voters may have removed that member, unless they are too few to do so.
+    let mut silent = voters(&members);
+    silent.retain(|it| *it != replaced);
+    let remaining = silent.len();
+    silent.retain(|it| !agreeing.contains(it));
+    let is_current = silent.is_empty() || !is_majority(silent.len(), remaining);
+    if !is_current {
+        return None;
+    }
+    // A member that misses this meets the restored node itself, or has no quorum any more.
+    join_all(others().filter(|it| agreeing.contains(it)).map(|it| ask(it, true))).await;
+    Some((takeover, replaced))
+}
+
+/// Finds the cluster that this host has founded before it lost its data, with the same name and list.
+async fn find_original(group: &DefaultReplica, peer: &mut Probe) -> Option<Rival> {
+    let (other, own) = (peer.ask(Request::DESCRIBE).await.ok()?, group.advertised().pop()?);
+    let Stage::Member { initial_cluster, .. } = other.stage else { return None };
+    // A cluster that was restored, or created without a list, doesn't know its founders.
+    let has_same_list =
+        initial_cluster.is_none_or(|it| it.lone_founder().is_some_and(|it| is_same(&it, &own)));
+    let mut members = peer.cluster()?.1;
+    let is_original = includes(&members, &own)
+        && has_same_list
+        && !is_named_apart(group.cluster_name.as_deref(), other.cluster_name.as_deref());
+    members.retain(|it| !is_same(it, &own));
+    is_original.then_some((members, None))
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use synod_tcp::Network;
 use tokio::time::timeout;
 
 use super::redundancy::survey::Redundancy;
@@ -24,7 +23,8 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Admin {
     pub(crate) cluster: Arc<dyn Rpc>,
-    network: Arc<dyn Network>,
+    /// Gets the requests for a single node instead of `cluster`.
+    member: Option<Arc<dyn Rpc>>,
     pub(crate) timeout: Duration,
     is_forced: bool,
 }
@@ -32,15 +32,20 @@ pub struct Admin {
 impl Admin {
     /// For a cluster in other processes. One of these nodes, such as `10.0.0.1:7000`, must be reachable.
     pub fn connect<S: Into<String>>(nodes: impl IntoIterator<Item = S>) -> Self {
-        let network: Arc<dyn Network> = Arc::new(synod_tcp::Tcp::default());
-        Self::new(
-            Arc::new(Router::new(Arc::clone(&network), nodes.into_iter().map(Into::into).collect(), None)),
-            network,
-        )
+        let seeds = nodes.into_iter().map(Into::into).collect();
+        Self::new(Arc::new(Router::new(Arc::new(synod_tcp::Tcp::default()), seeds, None)))
     }
 
-    pub(crate) fn new(cluster: Arc<dyn Rpc>, network: Arc<dyn Network>) -> Self {
-        Self { cluster, network, timeout: Duration::from_secs(60), is_forced: false }
+    pub(crate) fn new(cluster: Arc<dyn Rpc>) -> Self {
+        Self { cluster, member: None, timeout: Duration::from_secs(60), is_forced: false }
+    }
+
+    /// Returns a copy whose [`status`](Self::status) and [`details`](Self::details) ask this member. Another
+    /// node relays them if the member can't be reached directly.
+    #[must_use]
+    pub fn at(&self, member: &MemberStatus) -> Self {
+        let member = Member(Arc::clone(&self.cluster), Target::new(member.address, member.name()));
+        Self { member: Some(Arc::new(member)), ..self.clone() }
     }
 
     /// Changes how long an operation may take, at least a second. A new node needs that time to catch up. Default: a minute.
@@ -86,7 +91,7 @@ impl Admin {
         }
     }
 
-    /// The state of one node, which need not be the leader: connect to that node alone, or use [`Node::status`](crate::Node::status).
+    /// The state of one node, which need not be the leader: choose it with [`at`](Self::at), connect to it alone, or use [`Node::status`](crate::Node::status).
     ///
     /// # Errors
     /// [`AdminError`].
@@ -152,12 +157,12 @@ impl Admin {
     /// # Errors
     /// [`AdminError::Refused`] names a member that hasn't confirmed its version, or whose state doesn't work with CBOR. Nothing has changed then.
     pub async fn migrate(&self) -> Result<(), AdminError> {
-        let members = Router::new(Arc::clone(&self.network), Vec::new(), None);
         for MemberStatus { id, address, name, .. } in self.overview().await?.members {
             // The address of a member with a name may be a loopback address of its own host.
             let member = Target::new(address, name.as_deref());
             // The member writes its whole state before it answers.
-            let response = timeout(self.timeout, members.request_to(&member, Request::CanMigrate)).await;
+            let response =
+                timeout(self.timeout, self.cluster.request_via(Some(&member), Request::CanMigrate)).await;
             let why = match response
                 .map_err(|_| AdminError::Unavailable(format!("node {id} is still checking its state")))?
             {
@@ -182,11 +187,10 @@ impl Admin {
         let members = self.overview().await?.members;
         let member = members.iter().find(|member| member.id == id);
         let member = member.ok_or_else(|| AdminError::Refused(format!("node {id} is not a member")))?;
-        let (router, target) = (
-            Router::new(Arc::clone(&self.network), Vec::new(), None),
-            Target::new(member.address, member.name()),
-        );
-        match timeout(self.timeout, router.request_to(&target, Request::Snapshot { node: id })).await {
+        let target = Target::new(member.address, member.name());
+        match timeout(self.timeout, self.cluster.request_via(Some(&target), Request::Snapshot { node: id }))
+            .await
+        {
             Ok(Response::Unsupported(_)) => Err(AdminError::Refused(format!(
                 "node {id} runs release d5204a4 or an earlier one, which takes no snapshot on request; upgrade it"
             ))),
@@ -205,7 +209,8 @@ impl Admin {
 
     /// Repeats a request until it has a final response or times out. That is safe because each operation describes a goal.
     pub(crate) async fn until_done(&self, request: &Request) -> Result<Response, AdminError> {
-        match until_final(&*self.cluster, request, self.timeout).await {
+        let receiver = self.member.as_ref().filter(|_| request.is_for_one_node()).unwrap_or(&self.cluster);
+        match until_final(&**receiver, request, self.timeout).await {
             Response::Refused(why)
             | Response::Removed(why)
             | Response::Unsupported(why)
@@ -215,6 +220,16 @@ impl Admin {
             }
             response => Ok(response),
         }
+    }
+}
+
+/// One member of a cluster.
+struct Member(Arc<dyn Rpc>, Target);
+
+#[async_trait::async_trait]
+impl Rpc for Member {
+    async fn request(&self, request: Request) -> Response {
+        self.0.request_via(Some(&self.1), request).await
     }
 }
 

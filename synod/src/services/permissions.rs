@@ -75,6 +75,8 @@ fn required_role(request: &Request) -> Role {
         | Request::Beacon(_)
         | Request::Contest(_)
         | Request::Yield(_)
+        | Request::Takeover
+        | Request::Judge { .. }
         | Request::Checkup { .. }
         | Request::Replica(_)
         | Request::Inventory { .. }

@@ -405,6 +405,9 @@ fn server(
         authorize,
         cluster: Some(cluster),
         members,
+        store: None,
+        // Without a leader, each node serves every request itself.
+        relay: None,
         max_command_bytes,
         shutdown: CancellationToken::new(),
     }

@@ -306,6 +306,13 @@ impl Directory {
         Ok(())
     }
 
+    /// The index of the latest configuration, if this node is its only member.
+    pub(crate) fn alone_since(&mut self) -> Result<Option<LogIndex>, StartError> {
+        let own = self.record.node_identity.map(|it| it.id);
+        let latest = self.configurations()?.into_iter().max_by_key(|(at, _)| at.index);
+        Ok(latest.filter(|(_, it)| it.ids().ids() == own.as_slice()).map(|(at, _)| at.index))
+    }
+
     /// All configurations in the log and the snapshot, each with its entry.
     pub(crate) fn configurations(&mut self) -> Result<Vec<(Position, Configuration)>, StartError> {
         let snapshot = self.stores.snapshots()?.newest()?.and_then(|snapshot| snapshot.configuration);

@@ -43,11 +43,11 @@ pub(crate) fn check(directory: &Path) -> Result<(), StartError> {
 }
 
 /// A damaged directory counts too, so that a start repairs it or names the damage. A node that has only waited for its peers doesn't.
-fn has_member(directory: &Path) -> bool {
+pub(crate) fn has_member(directory: &Path) -> bool {
     let has_identity = || -> Result<bool, StartError> {
         let state = FileStateStore::open_read_only(directory.join("identity"))?;
         let record = NodeRecord::load(Box::new(state), None, &Environment::default())?;
-        Ok(record.node_identity.is_some() || record.joining()?.is_some())
+        Ok(record.node_identity.is_some() || record.is_rejoining()?)
     };
     directory.join("snapshot/snapshot").exists()
         || (directory.join("identity/node.state").exists() && has_identity().unwrap_or(true))

@@ -13,7 +13,7 @@
 //! | `outvoted` | the wrong replicas that haven't been rebuilt yet |
 //! | `sources` | the replicas whose state is from a snapshot that no comparison has confirmed yet |
 //! | `address`, `names`, `peers`, `versions` | the node's last address, and the members' host names, addresses and programs |
-//! | `rivals` | the members of another cluster that claims this node's name |
+//! | `restoration`, `rivals`, `superseded` | where this cluster was restored or recovered, and which cluster has stopped this node |
 //!
 //! The node learns the records in the last two rows again, so it treats a damaged one as missing.
 
@@ -30,6 +30,7 @@ use synod_transport::store::{StateStore, StoreError};
 
 use super::identity::{Identity, encode};
 use crate::base::environment::Environment;
+use crate::base::message::takeover::Restoration;
 use crate::net::rpc::InitialCluster;
 
 /// Contains the id of a store that peers have refused as outdated. Recovery chooses a new id.
@@ -37,9 +38,12 @@ const OUTDATED: &str = "outdated";
 /// The names of records that contain a version and a value in postcard, or nothing.
 pub(crate) const JOINING: &str = "joining";
 const INITIAL_CLUSTER: &str = "charter";
+pub(crate) const PEERS: &str = "peers";
 const NAMES: &str = "names";
 const ADDRESS: &str = "address";
 const RIVALS: &str = "rivals";
+const RESTORATION: &str = "restoration";
+const SUPERSEDED: &str = "superseded";
 const DATABASE: &str = "database";
 const LEGACY: &str = "legacy";
 const CLUSTER_NAME: &str = "cluster-name";
@@ -65,6 +69,15 @@ pub(crate) struct Joining {
     pub(crate) wants_vote: bool,
     /// Whether the node has caught up once.
     pub(crate) has_data: bool,
+}
+
+/// A restore or a recovery that has stopped this node.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Superseded {
+    /// The id of the new cluster, big-endian.
+    pub(crate) by: [u8; 16],
+    /// The id of the member that it has replaced.
+    pub(crate) member: u64,
 }
 
 /// A node's identity and its other small records. All methods block.
@@ -141,6 +154,11 @@ impl NodeRecord {
         self.identity.get(JOINING)
     }
 
+    /// Whether the node was a member, and joins again after a repair. It may have the data of groups.
+    pub(crate) fn is_rejoining(&self) -> Result<bool, StoreError> {
+        Ok(self.joining()?.is_some() && self.identity.state.get(PEERS)?.is_some())
+    }
+
     pub(crate) fn set_joining(&mut self, joining: Option<&Joining>) -> Result<(), StoreError> {
         self.set(JOINING, joining)
     }
@@ -187,7 +205,23 @@ impl NodeRecord {
         self.set(ADDRESS, address.as_ref())
     }
 
-    /// The members of another cluster that has a member with this node's name.
+    pub(crate) fn restoration(&self) -> Result<Option<Restoration>, StoreError> {
+        self.identity.get(RESTORATION)
+    }
+
+    pub(crate) fn set_restoration(&mut self, restoration: Option<&Restoration>) -> Result<(), StoreError> {
+        self.set(RESTORATION, restoration)
+    }
+
+    pub(crate) fn superseded(&self) -> Result<Option<Superseded>, StoreError> {
+        self.identity.get(SUPERSEDED)
+    }
+
+    pub(crate) fn set_superseded(&mut self, superseded: Option<Superseded>) -> Result<(), StoreError> {
+        self.set(SUPERSEDED, superseded.as_ref())
+    }
+
+    /// The members of the cluster that has stopped this node, or kept it from starting.
     pub(crate) fn rivals(&self) -> Result<Vec<String>, StoreError> {
         self.identity.get(RIVALS).map(Option::unwrap_or_default)
     }

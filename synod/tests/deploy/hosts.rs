@@ -36,6 +36,12 @@ impl Host {
         )
     }
 
+    /// An empty host on the same network.
+    pub(super) fn another(&self, number: u8) -> Self {
+        let (network, storage) = (self.network.host(), MemoryStorage::new());
+        Self { name: format!("db-{number}"), ip: ip(number), network, storage, protocol: self.protocol }
+    }
+
     pub(super) fn bootstrap(&self) -> Starting {
         tokio::spawn(self.builder().bootstrap(PEERS))
     }

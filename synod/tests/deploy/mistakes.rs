@@ -47,7 +47,7 @@ async fn old_nodes_stop_next_to_the_restored_cluster_and_keep_their_data() {
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
-async fn a_trial_restore_never_stops_the_original() {
+async fn a_restore_without_a_list_stops_the_original_only_under_the_name_of_a_member() {
     for is_on_a_member in [false, true] {
         let (mut hosts, original, directory) = backed_up(Protocol::Raft).await;
         restore(&mut hosts[2..], &directory).await;
@@ -55,14 +55,10 @@ async fn a_trial_restore_never_stops_the_original() {
             (hosts[2].name, hosts[2].ip) = ("trial".to_owned(), ip(9));
         }
         let name = format!("{}:7000", hosts[2].name);
-        let trial = hosts[2].builder().advertise(name).start(Start::Existing).await;
+        let restored = hosts[2].builder().advertise(name).start(Start::Existing).await.unwrap();
         pass(MINUTE).await;
-        assert_eq!(original[0].call(&1).await, Ok(6));
-        let serves = match trial {
-            Ok(trial) => trial.check_ready().await.is_ok(),
-            Err(_) => false,
-        };
-        assert_eq!(serves, !is_on_a_member);
+        assert_eq!(original[0].call(&1).await.is_ok(), !is_on_a_member);
+        assert_eq!(restored.call(&1).await, Ok(6));
     }
 }
 
@@ -202,10 +198,8 @@ async fn a_list_with_the_port_of_a_web_server_fails_at_once() {
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
-async fn a_restore_on_a_new_host_stops_the_old_nodes_only_if_it_lists_them_as_its_own() {
-    for (list, is_trial) in
-        [(["db-0:7000", "db-1:7000", "new:7000"], false), (["db-0:7000", "db-1:7000", "db-2:7000"], true)]
-    {
+async fn a_restore_on_a_new_host_stops_nobody_whatever_it_lists() {
+    for list in [["db-0:7000", "db-1:7000", "new:7000"], ["db-0:7000", "db-1:7000", "db-2:7000"]] {
         let (mut hosts, _old, directory) = backed_up(Protocol::Raft).await;
         hosts.iter_mut().for_each(Host::crash);
         restore(&mut hosts[2..], &directory).await;
@@ -213,7 +207,7 @@ async fn a_restore_on_a_new_host_stops_the_old_nodes_only_if_it_lists_them_as_it
         let restored = soon(hosts[2].builder().advertise("new:7000").bootstrap(list)).await.unwrap();
         let old = running([hosts[0].bootstrap(), hosts[1].bootstrap()]).await;
         pass(MINUTE / 4).await;
-        assert_eq!(old[0].check_ready().await.is_ok(), is_trial);
+        old[0].check_ready().await.unwrap();
         restored.check_ready().await.unwrap();
     }
 }

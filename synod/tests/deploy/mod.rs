@@ -10,8 +10,10 @@ mod limits;
 #[cfg(target_os = "linux")]
 mod memory;
 mod mistakes;
+mod one_address;
 mod restores;
 mod roles;
+mod takeovers;
 mod tls;
 mod wire;
 

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use super::hosts::{
     FIRST, Host, PEERS, Starting, assert_formed, assert_refused, assert_waiting, hosts_with, running,
 };
-use super::{PROTOCOLS, Sum, SumNode, Total, pass, soon};
+use super::{PROTOCOLS, Sum, SumNode, Total, assert_says, pass, soon};
 use crate::support::free_address;
 
 /// A cluster of three with the sum 5, and a directory with its `backup`.
@@ -113,18 +113,38 @@ async fn only_one_of_several_recovered_survivors_starts_also_without_a_list() {
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
-async fn a_restored_node_does_not_start_next_to_the_old_cluster() {
+async fn a_restored_node_starts_once_the_old_cluster_has_stopped_for_it() {
     for protocol in PROTOCOLS {
         let (mut hosts, old, directory) = backed_up(protocol).await;
         restore(&mut hosts[..1], &directory).await;
-        assert_refused(soon(hosts[0].bootstrap()).await.unwrap());
-        assert_eq!(old[1].ask(&Total).await, Ok(5));
-        // It can't know that the old nodes were emptied until they say so.
+        let restored = running([hosts[0].bootstrap()]).await;
+        for node in &old[1..] {
+            assert_says(node.check_ready().await.unwrap_err(), "db-0:7000 belongs to another cluster");
+        }
         hosts[1..].iter_mut().for_each(Host::wipe);
-        let mut restored = [hosts[0].bootstrap()];
+        assert_formed(&[restored, running(hosts[1..].iter().map(Host::bootstrap)).await].concat()).await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_restore_on_a_new_host_does_not_start_next_to_the_old_cluster_in_its_list() {
+    for keeps_both in [false, true] {
+        let (mut hosts, old, directory) = backed_up(Protocol::Raft).await;
+        let mut new = [hosts[0].another(3)];
+        restore(&mut new, &directory).await;
+        assert_refused(soon(new[0].bootstrap()).await.unwrap());
+        if keeps_both {
+            let copy = soon(new[0].builder().bootstrap(["db-3:7000"])).await.unwrap();
+            assert_eq!((copy.call(&1).await, old[1].ask(&Total).await), (Ok(6), Ok(5)));
+            continue;
+        }
+        // It can't know that the old nodes were emptied until they say so.
+        hosts.iter_mut().for_each(Host::wipe);
+        let start = |it: &Host| tokio::spawn(it.builder().bootstrap([PEERS[0], "db-3:7000"]));
+        let mut restored = [start(&new[0])];
         assert_waiting(&mut restored).await;
-        assert_formed(&running(restored.into_iter().chain(hosts[1..].iter().map(Host::bootstrap))).await)
-            .await;
+        assert_formed(&running(restored.into_iter().chain(hosts.iter().map(start))).await).await;
     }
 }
 

@@ -238,6 +238,28 @@ async fn an_endless_query_holds_up_nothing_and_ends_with_its_caller() {
 
 #[synod_slow::slow]
 #[tokio::test]
+async fn many_endless_queries_hold_up_neither_writes_nor_their_cancellation() {
+    let hosts = hosts();
+    let _node = start::<Failing>(&hosts, 0).await;
+    for (group, count) in GROUPS.into_iter().flat_map(|it| [(it, 20), (it, 2000)]) {
+        let client = open::<Failing>(&hosts, group).await;
+        let mut queries = tokio::task::JoinSet::new();
+        for client in vec![client.clone(); count] {
+            queries.spawn(async move { client.ask(&Select(format!("{CYCLE} -- uncounted"))).await });
+        }
+        for _ in 0..3 {
+            let client = client.clone().with_timeout(PATIENCE / 4);
+            client.call(&post(0, "written")).await.unwrap();
+        }
+        assert!(queries.try_join_next().is_none());
+        drop(queries);
+        let (other, text) = (open::<Failing>(&hosts, group).await, "SELECT max(text) FROM posts");
+        assert_eq!(other.ask(&Select(text.into())).await.unwrap().unwrap(), "written");
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
 async fn a_dump_next_to_a_database_outlasts_its_replica() {
     let hosts = hosts();
     let node = start::<Failing>(&hosts, 0).await;

@@ -185,7 +185,7 @@ synod_plant::faults! {
 
     /// A restored node starts without asking whether a peer runs another cluster.
     IgnoreRivals = "ignore-rivals" breaks "two clusters are never ready"
-        edit("cluster::entry::exclude_rivals", "rivals.exclude(bound, responder, progress).await", "Ok::<(), StartError>(())");
+        edit("cluster::entry::exclude_rivals", "rivals.find(bound, responder, progress).await", "None::<(String, Vec<String>)>");
 
     /// Continues with any database.
     ForeignDatabase = "foreign-database" breaks "a foreign database is never served"
@@ -203,9 +203,13 @@ synod_plant::faults! {
     NoCheckup = "no-checkup" breaks "writes go on after a permitted stop"
         edit("services::redundancy::require_health", "Depth::Checkup { committed: self.group.handle.status().commit_index.get() }", "Depth::Patient");
 
-    /// A cluster goes on next to one that has been serving for longer.
+    /// A cluster goes on although a restore has replaced its member.
     NeverYield = "never-yield" breaks "two clusters never both keep serving"
-        edit("replica::group::claims::judge", "rank(&other) < rank(own)", "false");
+        edit("replica::group::takeover::replaced_by", "index > self.changes.version().index.get()", "false");
+
+    /// A cluster stops for a restored one with another name.
+    YieldToStranger = "yield-to-stranger" breaks "a cluster in which nothing is wrong keeps serving"
+        edit("replica::group::takeover::continues", "is_named_apart(new.cluster_name.as_deref(), name)", "false");
 
     /// An operator's removal skips the safety check.
     UncheckedRemoval = "unchecked-removal" breaks "a removal loses no group"

@@ -1,10 +1,14 @@
 //! An operator skips, repeats and reorders the steps of procedures, and ignores every error, while disks fill or hang.
 //!
-//! That may lose data or the quorum. Two things must hold nevertheless:
+//! That may lose data or the quorum. These things must hold nevertheless:
 //!
 //! - Whenever `can-stop` permits it, the cluster takes writes without that node.
-//! - Two clusters never both keep serving.
+//! - A cluster stops for a later restore or recovery on the host of a current member, and for no other.
+//!
+//! Before the first mistake, the cluster must also survive a [`harmless`] event.
 
+mod clusters;
+mod harmless;
 mod script;
 
 use std::collections::BTreeSet;
@@ -12,15 +16,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use futures_util::TryFutureExt as _;
 use futures_util::future::join_all;
 use synod_transport::ids::ClusterId;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use crate::Report;
-use crate::history::History;
 use crate::hosts::{ELECTION_TIMEOUT, Hosts, LedgerNode, Process, VOTERS, address, retry};
 use crate::ledger::Ledger;
-use crate::planted::{MemoryStorage, Node, NodeBuilder, Protocol, Remote};
+use crate::planted::{MemoryStorage, Node, NodeBuilder, Protocol, Recovered, Remote};
+use clusters::{Decision, Decisions, serving};
 use script::{HOSTS, Step};
 
 const PROCEDURES: usize = 2;
@@ -40,17 +45,24 @@ pub(crate) struct Setup {
     has_group: bool,
     /// For each host, the volume or the directory below it, whichever is hidden.
     hidden: [MemoryStorage; HOSTS],
+    decisions: Decisions,
 }
 
 pub(crate) async fn simulate(seed: u64) -> Result<Report> {
     let protocol = if seed % 2 == 0 { Protocol::Raft } else { Protocol::Paxos };
-    let setup = Setup { protocol, has_group: seed % 4 < 2, hidden: Default::default() };
+    let setup = Setup {
+        protocol,
+        has_group: seed % 4 < 2,
+        hidden: Default::default(),
+        decisions: Decisions::default(),
+    };
     let mut site = Site::new(seed, HOSTS, ELECTION_TIMEOUT / 5, |_, _, _| (setup, list()));
     let directory = tempfile::tempdir()?;
     let backup = directory.path().join("backup");
     site.found(&backup).await?;
+    site.harmless_event(&backup).await?;
     let processes = Vec::from_iter(site.hosts.iter().map(|it| it.process.clone()));
-    tokio::spawn(watch_for_split(processes.clone(), site.history.clone()));
+    tokio::spawn(clusters::watch(processes.clone(), site.setup.decisions.clone(), site.history.clone()));
     for _ in 0..PROCEDURES {
         for (step, at) in script::careless(&mut site.rng) {
             tracing::info!(?step, at);
@@ -85,6 +97,10 @@ impl Site {
     /// Fails only for a violation.
     async fn take(&mut self, step: Step, at: usize, backup: &Path) -> Result<()> {
         let (node, storage) = (self.host(at).process.node(), self.host(at).storage.clone());
+        let decisions = self.setup.decisions.clone();
+        let decided = |it: Recovered| {
+            decisions.lock().push(Decision { cluster: it.place.cluster, host: at, guests: BTreeSet::new() });
+        };
         match step {
             Step::Stop => return self.stop_if_permitted(at).await,
             Step::Kill => self.host(at).crash(),
@@ -107,11 +123,11 @@ impl Site {
             Step::Restore | Step::RestoreTruncated => {
                 let file = backup.with_extension(if matches!(step, Step::Restore) { "" } else { "part" });
                 let builder = self.builder(at);
-                self.ignore(builder.restore(file)).await;
+                self.ignore(builder.restore(file).map_ok(decided)).await;
             }
             Step::Recover => {
                 let builder = self.builder(at);
-                self.ignore(builder.recover()).await;
+                self.ignore(builder.recover().map_ok(decided)).await;
             }
             Step::FillDisk => storage.set_full(true),
             Step::HangDisk => storage.set_sync_time(Duration::from_secs(3600)),
@@ -237,31 +253,6 @@ fn has_ended(process: &Process) -> bool {
             .started
             .as_ref()
             .is_some_and(|it| it.as_ref().ok().is_none_or(|node| node.handle().status().stopped))
-}
-
-async fn watch_for_split(processes: Vec<Process>, history: History) {
-    let mut since = None;
-    loop {
-        sleep(ELECTION_TIMEOUT / 2).await;
-        let clusters = serving(&processes).await;
-        if clusters.len() > 1 && since.is_none() {
-            history.lock().count("moments in which two clusters served");
-        }
-        since = since.or(Some(Instant::now())).filter(|_| clusters.len() > 1);
-        history.lock().expect(since.is_none_or(|it| it.elapsed() < MAX_SPLIT), || {
-            format!("the clusters {clusters:?} keep serving")
-        });
-    }
-}
-
-/// The clusters whose leader is ready. It asks only if several clusters have one.
-async fn serving(processes: &[Process]) -> BTreeSet<ClusterId> {
-    let leads = |it: &LedgerNode| it.handle().status().leader == Some(it.identity().id);
-    let leaders = Vec::from_iter(processes.iter().filter_map(Process::node).filter(leads));
-    let probes = leaders.iter().map(async |it| {
-        (leaders.len() == 1 || it.check_ready().await.is_ok()).then(|| it.identity().cluster)
-    });
-    join_all(probes).await.into_iter().flatten().collect()
 }
 
 fn list() -> Vec<String> {

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 
 use crate::net::refusals::Refusals;
 use crate::net::rpc;
+use crate::net::rpc::relay::{FOR_CLIENT, TO_MEMBER, read_header};
 use crate::net::security::{Caller, Client, Security, TLS_HANDSHAKE};
 
 const NEEDS_TLS: &str = "the node requires TLS, and this connection is plaintext";
@@ -79,13 +80,10 @@ impl Routes {
             b'S' => Channel::Consensus,
             b'M' => Channel::Gossip,
             b'R' => Channel::Groups,
-            b'g' if lacks_tls => {
-                self.refusals.note("plaintext", from, &NEEDS_TLS);
-                return rpc::refuse(Box::new(stream), rpc::Refusal::Denied(NEEDS_TLS.to_owned())).await;
-            }
-            b'g' => {
-                let listener = self.clients.lock().unwrap_or_else(PoisonError::into_inner).clone();
-                return pass(listener, Client { stream: Box::new(stream), from, caller }).await;
+            b'g' | TO_MEMBER | FOR_CLIENT => {
+                return self
+                    .admit(first, Client { stream: Box::new(stream), from, caller, relay_to: None })
+                    .await;
             }
             _ => {
                 self.refusals.note("protocol", from, &"it speaks another protocol, such as HTTP");
@@ -105,6 +103,32 @@ impl Routes {
         self.refusals.note(reason, from, &format_args!("it {refusal}"));
         synod_tcp::refuse(&mut stream, refusal).await;
         Ok(())
+    }
+
+    /// Reads the header of a relayed connection, if there is one, and hands the client to the RPC server.
+    async fn admit(&self, first: u8, mut client: Client) -> io::Result<()> {
+        let header = if first == b'g' { None } else { Some(read_header(&mut client.stream).await?) };
+        let refusal = match first {
+            _ if self.security.requires_tls() && client.caller.name.is_none() => {
+                Some(("plaintext", NEEDS_TLS))
+            }
+            FOR_CLIENT if client.caller.role < Role::Peer => Some(("role", "only a peer may relay a client")),
+            _ => None,
+        };
+        if let Some((reason, why)) = refusal {
+            self.refusals.note(reason, client.from, &why);
+            return rpc::refuse(client.stream, rpc::Refusal::Denied(why.to_owned())).await;
+        }
+        match header {
+            Some(caller) if first == FOR_CLIENT => {
+                let (role, name) = caller.split_once(' ').ok_or(io::ErrorKind::InvalidData)?;
+                client.caller =
+                    Caller { role: role.parse().map_err(io::Error::other)?, name: Some(name.to_owned()) };
+            }
+            member => client.relay_to = member,
+        }
+        let listener = self.clients.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        pass(listener, client).await
     }
 }
 

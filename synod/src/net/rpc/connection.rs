@@ -20,7 +20,8 @@ use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
 use super::calls::{Calls, Responses};
 use super::compat;
-use super::dial::{Target, dial, handshake};
+use super::dial::{Target, handshake};
+use super::relay::Dialler;
 use super::wire::{DEFAULT_GROUP, Frame, HEARTBEAT, Wire};
 use crate::base::message::{Greeting, Request, Response};
 use batches::{Batches, NewBatch};
@@ -77,6 +78,8 @@ struct Flags {
     is_quiet: AtomicBool,
     /// Whether the node has greeted, and takes many requests at a time.
     takes_batches: AtomicBool,
+    /// Whether it is relayed, and a direct connection has become possible.
+    is_retired: AtomicBool,
 }
 
 /// What a connection does while it has no requests.
@@ -99,7 +102,7 @@ impl Connection {
     /// Starts to connect. No request is sent unless `check` accepts the greeting. `ended` is called even if no caller waits any more, and
     /// is told whether the connection had worked and then fell silent.
     pub(crate) fn open(
-        network: Arc<dyn Network>,
+        dialler: Arc<Dialler>,
         target: Target,
         when_idle: WhenIdle,
         check: impl Fn(&Target, &Greeting) -> io::Result<()> + Send + Sync + 'static,
@@ -110,15 +113,25 @@ impl Connection {
         let flags = Arc::clone(&connection.flags);
         tokio::spawn(async move {
             let mut fell_silent = false;
-            let error = match dial(&*network, &target, |greeting| check(&target, greeting)).await {
-                Ok((wire, greeting, address)) if greeting.version == compat::VERSION => {
+            let check = |greeting: &Greeting| check(&target, greeting);
+            let error = match Box::pin(dialler.dial(&target, check)).await {
+                Ok(((wire, greeting, address), _)) if greeting.version == compat::VERSION => {
                     flags.is_quiet.store(true, Ordering::Relaxed);
-                    run_old(&*network, (address, greeting.cluster), wire, &mut requests).await
+                    run_old(&*dialler.network, (address, greeting.cluster), wire, &mut requests).await
                 }
-                Ok((wire, greeting, _)) => {
+                Ok(((wire, greeting, _), is_detour)) => {
                     flags.takes_batches.store(true, Ordering::Relaxed);
-                    let error =
-                        Multiplexer::new(wire, &greeting, when_idle, flags).run(&target, &mut requests).await;
+                    let retire = async {
+                        Box::pin(dialler.until_direct(&target, check)).await;
+                        flags.is_retired.store(true, Ordering::Relaxed);
+                        std::future::pending().await
+                    };
+                    let multiplexer = Multiplexer::new(wire, &greeting, when_idle, Arc::clone(&flags));
+                    let error = tokio::select! {
+                        biased;
+                        error = multiplexer.run(&target, &mut requests) => error,
+                        never = retire, if is_detour => never,
+                    };
                     fell_silent = error.kind() == io::ErrorKind::TimedOut;
                     error
                 }
@@ -140,8 +153,9 @@ impl Connection {
         connection
     }
 
+    /// Whether further requests need a new connection.
     pub(crate) fn is_closed(&self) -> bool {
-        self.requests.is_closed()
+        self.requests.is_closed() || self.flags.is_retired.load(Ordering::Relaxed)
     }
 
     /// Whether the node has sent nothing in the last two heartbeat intervals. False while connecting, and always true on version 1. A timeout takes

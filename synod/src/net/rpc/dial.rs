@@ -70,12 +70,15 @@ pub(super) fn is_permanent(error: io::ErrorKind) -> bool {
     matches!(error, io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData)
 }
 
+/// An open connection, the node's greeting, and the address that has answered.
+pub(super) type Dialled = (Wire, Greeting, SocketAddr);
+
 /// Tries all addresses of the target, until `check` accepts a greeting.
 pub(super) async fn dial(
     network: &dyn Network,
     target: &Target,
     check: impl Fn(&Greeting) -> io::Result<()>,
-) -> io::Result<(Wire, Greeting, SocketAddr)> {
+) -> io::Result<Dialled> {
     let attempt = async |address| {
         let (wire, greeting) = handshake(network, address).await?;
         check(&greeting).map(|()| (wire, greeting, address))
@@ -94,8 +97,6 @@ pub(super) async fn dial(
     for address in addresses {
         match attempt(address).await {
             Ok(dialled) => return Ok(dialled),
-            // This is `Probe::OTHER_CLUSTER`, which takes precedence over all other errors.
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => failure = Some(error),
             // Keep the first error, unless it is a refused connection, which is the least informative.
             Err(error) => {
                 failure = failure.filter(|it| it.kind() != io::ErrorKind::ConnectionRefused).or(Some(error));

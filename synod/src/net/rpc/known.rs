@@ -23,6 +23,8 @@ pub(crate) struct Known {
     pub(super) conflict: Option<String>,
     /// The nodes whose last failure was permanent.
     hopeless: Vec<Target>,
+    /// The data directory of the node that this client belongs to.
+    pub(super) own: Option<u64>,
 }
 
 impl Known {
@@ -71,6 +73,9 @@ impl Known {
         if greeting.is_starting {
             let why = "this node is starting, or waits to join a cluster";
             return Err(io::Error::new(io::ErrorKind::NotConnected, why));
+        }
+        if self.own.is_some() && greeting.store == self.own && matches!(target, Target::Name(_, None)) {
+            return Err(io::Error::new(io::ErrorKind::NotConnected, "the name leads to this node itself"));
         }
         let cluster = ClusterId(u128::from_be_bytes(greeting.cluster));
         if self.cluster.is_none() {

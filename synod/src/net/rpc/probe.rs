@@ -5,30 +5,34 @@ use std::sync::Arc;
 
 use synod_tcp::Network;
 use synod_transport::ids::ClusterId;
+use tokio::sync::watch;
 
 use super::connection::{Connection, Unsent, WhenIdle};
 use super::dial::Target;
+use super::relay::Dialler;
 use crate::base::message::{Description, Greeting, Request, Response};
 
 /// Sends requests to one peer, and reconnects after a failure.
 pub(crate) struct Probe {
-    network: Arc<dyn Network>,
+    dialler: Arc<Dialler>,
     target: Target,
-    /// The clusters to which the peer may belong. Empty if any is accepted.
-    clusters: Vec<ClusterId>,
+    greeting: watch::Sender<Option<Greeting>>,
     connection: Option<Connection>,
 }
 
 impl Probe {
-    /// How a request fails if the peer runs in another cluster than the [expected](Self::expecting) ones.
-    pub(crate) const OTHER_CLUSTER: io::ErrorKind = io::ErrorKind::AlreadyExists;
-
     pub(crate) fn new(network: &Arc<dyn Network>, target: Target) -> Self {
-        Self { network: Arc::clone(network), target, clusters: Vec::new(), connection: None }
+        let dialler = Dialler::new(Arc::clone(network), false);
+        Self { dialler, target, greeting: watch::Sender::default(), connection: None }
     }
 
-    pub(crate) fn expecting(self, clusters: Vec<ClusterId>) -> Self {
-        Self { clusters, ..self }
+    /// The peer's cluster, and the `host:port` of its members. `None` unless a running node has answered.
+    pub(crate) fn cluster(&self) -> Option<(ClusterId, Vec<String>)> {
+        let Greeting { cluster, members, names, .. } =
+            self.greeting.borrow().clone().filter(|it| !it.is_starting)?;
+        let name = |at: usize| names.get(at).cloned().flatten();
+        let members = members.iter().enumerate().map(|(at, it)| name(at).unwrap_or_else(|| it.to_string()));
+        Some((ClusterId(u128::from_be_bytes(cluster)), members.collect()))
     }
 
     /// The next request resolves the name again.
@@ -38,14 +42,13 @@ impl Probe {
 
     pub(crate) async fn request(&mut self, request: Request) -> Result<Response, Unsent> {
         self.connection.take_if(|connection| connection.is_closed());
-        let expected = self.clusters.clone();
+        let greeting = self.greeting.clone();
         let check = move |_: &Target, it: &Greeting| {
-            let cluster = ClusterId(u128::from_be_bytes(it.cluster));
-            let is_fine = it.is_starting || expected.is_empty() || expected.contains(&cluster);
-            if is_fine { Ok(()) } else { Err(Self::OTHER_CLUSTER.into()) }
+            greeting.send_replace(Some(it.clone()));
+            Ok(())
         };
         let open = || {
-            Connection::open(Arc::clone(&self.network), self.target.clone(), WhenIdle::Rest, check, |_, _| ())
+            Connection::open(Arc::clone(&self.dialler), self.target.clone(), WhenIdle::Rest, check, |_, _| ())
         };
         self.connection.get_or_insert_with(open).request(request).await
     }

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::connection::{Connection, Unsent, WhenIdle};
 use super::dial::{Target, is_permanent};
 use super::known::Known;
+use super::relay::Dialler;
 use super::route::{Lesson, Path, follow, hop, learn_from};
 use super::{Calls, Responses, Rpc};
 use crate::base::message::{Greeting, Request, Response};
@@ -31,7 +32,7 @@ const MEETING_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The client of a remote cluster. It chooses a node for each request, and follows redirects.
 pub(crate) struct Router {
-    network: Arc<dyn Network>,
+    dialler: Arc<Dialler>,
     known: Arc<Mutex<Known>>,
     /// Each runtime has its own connections, because a connection's task doesn't run while nobody drives its runtime.
     connections: Mutex<Vec<(runtime::Id, Target, Connection)>>,
@@ -55,7 +56,7 @@ impl Router {
         let malformed = parsed.iter().find_map(|it| Some(it.as_ref().err()?.to_string()));
         let seeds: Vec<_> = parsed.into_iter().flatten().collect();
         Self {
-            network,
+            dialler: Dialler::new(network, cluster.is_none()),
             malformed,
             has_met: AtomicBool::new(cluster.is_some() || seeds.len() < 2),
             known: Arc::new(Mutex::new(Known::new(seeds, cluster))),
@@ -71,6 +72,12 @@ impl Router {
     /// For periodic requests that can afford to fail once. Their pings would be much of an idle node's work.
     pub(crate) fn without_pings(self) -> Self {
         Self { when_idle: WhenIdle::Rest, ..self }
+    }
+
+    /// Skips the node with this data directory among the DNS records of a seed.
+    pub(crate) fn except(self, store: u64) -> Self {
+        lock(&self.known).own = Some(store);
+        self
     }
 
     /// Known once a node has answered.
@@ -164,14 +171,18 @@ impl Router {
     /// Where this response of `from` redirects to.
     fn leader_in(&self, response: &Response, from: &Target) -> Option<Target> {
         let (address, leader) = match response {
-            Response::Redirect(address) => return Some(Target::Address(*address)),
+            Response::Redirect(address) => (*address, Target::Address(*address)),
             Response::RedirectByName(address, name) => (*address, Target::new(*address, Some(name))),
             _ => return None,
         };
-        if leader != *from {
+        let is_wrong_node = match from {
+            Target::Name(..) => leader == *from,
+            Target::Address(dialled) => *dialled == address && self.dialler.divert(from),
+        };
+        if !is_wrong_node {
             return Some(leader);
         }
-        // The node redirects to the name that was dialled, so a stale DNS record has led to the wrong node. Use the leader's address.
+        // A stale DNS record or a forwarded port has led to the wrong node. Use the leader's address, or a relay.
         lock(&self.connections).retain(|(_, to, _)| to != from);
         Some(Target::Address(address))
     }
@@ -240,7 +251,7 @@ impl Router {
             lock(&known).avoid(target);
         };
         let connection =
-            Connection::open(Arc::clone(&self.network), target.clone(), self.when_idle, check, ended);
+            Connection::open(Arc::clone(&self.dialler), target.clone(), self.when_idle, check, ended);
         connections.push((own, target.clone(), connection.clone()));
         connection
     }

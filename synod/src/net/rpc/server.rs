@@ -3,6 +3,8 @@
 mod batch;
 mod budget;
 mod compat;
+mod queries;
+mod relay;
 mod session;
 
 use std::future::poll_fn;
@@ -30,6 +32,7 @@ use crate::base::message::{Greeting, Refusal};
 use crate::net::refusals::{Counted, Refusals};
 use crate::net::security::Client;
 use budget::{Activity, Budget, Share};
+pub(crate) use relay::Relay;
 use session::Session;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,6 +62,9 @@ pub(crate) struct Server {
     /// `None` while the node is starting.
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) members: Box<dyn Fn() -> Roster + Send + Sync>,
+    /// The id of a running node's data directory, and how it relays clients.
+    pub(crate) store: Option<u64>,
+    pub(crate) relay: Option<Relay>,
     pub(crate) max_command_bytes: usize,
     /// After this, each connection ends once its responses have left.
     pub(crate) shutdown: CancellationToken,
@@ -106,6 +112,10 @@ pub(crate) async fn serve(Clients { mut accepted, limits, refusals }: Clients, s
 /// Tells a client why it isn't served.
 pub(crate) async fn refuse(mut stream: Box<dyn Stream>, refusal: Refusal) -> io::Result<()> {
     let version = read_version(&mut stream).await?;
+    send_refusal(stream, version, refusal).await
+}
+
+async fn send_refusal(stream: Box<dyn Stream>, version: u16, refusal: Refusal) -> io::Result<()> {
     let mut wire = Wire::new(stream, HEAD_BYTES);
     if version == OLD_VERSION {
         return compat::refuse(wire, refusal).await;
@@ -145,11 +155,28 @@ impl Server {
         budget: Arc<Budget>,
         activity: Activity,
     ) -> io::Result<()> {
-        let (Client { mut stream, from, caller }, _counted) = (client, Counted::connection("client"));
+        let (Client { mut stream, from, caller, relay_to }, _counted) =
+            (client, Counted::connection("client"));
         let Some(version) = self.shutdown.run_until_cancelled(read_version(&mut stream)).await else {
             return Ok(());
         };
-        let greeting = self.greeting(version?);
+        let version = version?;
+        if let Some(member) = relay_to {
+            let connected = match &self.relay {
+                Some(relay) => relay.connect(&member, &caller, version).await,
+                None => Err(io::Error::other("the node is starting")),
+            };
+            return match connected {
+                Ok(member) => {
+                    let spliced = relay::splice(stream, member, activity);
+                    self.shutdown.run_until_cancelled(spliced).await.unwrap_or(Ok(()))
+                }
+                Err(error) => {
+                    within(LINGER, send_refusal(stream, version, Refusal::Busy(error.to_string()))).await
+                }
+            };
+        }
+        let greeting = self.greeting(version);
         let mut wire = Wire::new(stream, greeting.max_frame_bytes);
         let mut shutdown = pin!(self.shutdown.cancelled().fuse());
         if greeting.version == OLD_VERSION {
@@ -179,6 +206,8 @@ impl Server {
             max_frame_bytes: self.max_command_bytes.saturating_add(HEAD_BYTES),
             is_starting: self.cluster.is_none(),
             refusal: None,
+            relays: self.relay.is_some(),
+            store: self.store,
         }
     }
 }

@@ -54,7 +54,7 @@ impl Changes {
         };
         let mut unreached = self.members().ids().ids().to_vec();
         unreached.retain(|id| *id != self.id && self.peers.reached(*id).is_none());
-        Report { health, unreached, serving_since: None }
+        Report { health, unreached }
     }
 
     async fn poll(&self, node: NodeId, depth: Depth) -> Option<Report> {
@@ -91,7 +91,6 @@ impl Changes {
                         .filter(|(id, it)| *id != node && !peer.connected.contains(&it.store.0));
                     return Some(Report {
                         health: peer.health(),
-                        serving_since: peer.serving_since,
                         unreached: missed.map(|(id, _)| id).collect(),
                     });
                 }

@@ -40,6 +40,8 @@ use crate::storage::{GroupStores, Location, Storage, Threads, failed_restore, gr
 
 /// The address of a restored node until it starts. Nobody can listen on port 0.
 const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// What a node creates before it belongs to a cluster.
+const OF_NEW_NODE: [&str; 4] = ["identity", "log", "snapshot", "replica-state"];
 const CLAIMED: &[u8] = &[1];
 const WRITING: &[u8] = &[2];
 /// How many small groups are written between two reports of progress. Larger ones report each chunk.
@@ -132,6 +134,7 @@ pub(crate) fn run_restore(
         lost => successor(lost, &directory.environment)?,
     };
     let identity = NodeIdentity { cluster, id: FIRST };
+    directory.record.set_joining(None)?;
     directory.set_node_identity(identity)?;
     path.as_deref().map_or(Ok(()), failed_restore::check)?;
     directory.record.identity.state.set(RESTORING, &[])?;
@@ -161,7 +164,7 @@ pub(crate) fn reserve(storage: Storage, backup: Option<&OsStr>) {
             return Ok(());
         }
         let mut record = NodeRecord::load(state, stores.sentinel(), &Environment::default())?;
-        if record.node_identity.is_none() && record.joining()?.is_none() {
+        if record.node_identity.is_none() && !record.is_rejoining()? {
             record.identity.state.set(RESTORING, CLAIMED)?;
         }
         Ok(())
@@ -203,7 +206,7 @@ fn require_above(index: LogIndex, reached: u64, options: &RecoveryOptions) -> Re
     }
 }
 
-/// Fails unless the directory is empty, or has only what an interrupted restore has left. Changes nothing.
+/// Fails unless the directory is empty, or has only what an interrupted restore or a waiting node has left. Changes nothing.
 fn require_empty(directory: &Path) -> Result<(), BackupError> {
     let (found, identity) = (names(directory)?, directory.join("identity"));
     let is_preliminary = |name: &OsString| {
@@ -212,7 +215,12 @@ fn require_empty(directory: &Path) -> Result<(), BackupError> {
     };
     let is_ours = || -> Result<bool, BackupError> {
         let is_unfinished = is_restoring(&FileStateStore::open_read_only(&identity)?)?;
-        Ok(is_unfinished || (found.len() == 1 && names(&identity)?.iter().all(is_preliminary)))
+        let has_only_waited = found.iter().all(|name| OF_NEW_NODE.iter().any(|it| name == it))
+            && identity.join("node.state").exists()
+            && !failed_restore::has_member(directory);
+        Ok(is_unfinished
+            || has_only_waited
+            || (found.len() == 1 && names(&identity)?.iter().all(is_preliminary)))
     };
     if found.is_empty() || (identity.is_dir() && is_ours()?) {
         return Ok(());
@@ -246,7 +254,7 @@ fn claim(storage: Storage, environment: Environment) -> Result<Directory, Backup
     let record = NodeRecord::load(state, stores.sentinel(), &environment)?;
     let mut directory = Directory { stores, record, environment };
     if stage.as_deref() != Some(WRITING) {
-        if directory.record.node_identity.is_some() || directory.record.joining()?.is_some() {
+        if directory.record.node_identity.is_some() || directory.record.is_rejoining()? {
             return Err(BackupError::NotEmpty(path));
         }
         directory.record.identity.state.set(RESTORING, CLAIMED)?;

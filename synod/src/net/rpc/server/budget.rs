@@ -17,12 +17,19 @@ pub(super) struct Budget {
     connections: AtomicUsize,
     bytes: AtomicUsize,
     watchers: AtomicUsize,
+    /// What the open [queries](super::queries) hold and reserve.
+    pub(super) query_bytes: AtomicUsize,
 }
 
 impl Budget {
     pub(super) fn new(limits: Limits, refusals: Arc<Refusals>) -> Self {
-        let [connections, bytes, watchers] = [0; 3].map(AtomicUsize::new);
-        Self { limits, refusals, connections, bytes, watchers }
+        let [connections, bytes, watchers, query_bytes] = [0; 4].map(AtomicUsize::new);
+        Self { limits, refusals, connections, bytes, watchers, query_bytes }
+    }
+
+    /// The limit of queued bytes, divided by the number of connections.
+    pub(super) fn equal_share(&self) -> usize {
+        self.limits.queued_bytes / self.connections.load(Relaxed).max(1)
     }
 }
 
@@ -53,22 +60,22 @@ impl<'a> Share<'a> {
 
     /// Whether the node is over its limit, and this connection has more than an equal share.
     pub(super) fn is_excessive(&self) -> bool {
-        let (Budget { bytes, connections, .. }, limit) = (self.budget, self.budget.limits.queued_bytes);
-        bytes.load(Relaxed) > limit && self.bytes > limit / connections.load(Relaxed).max(1)
+        let (bytes, limit) = (&self.budget.bytes, self.budget.limits.queued_bytes);
+        bytes.load(Relaxed) > limit && self.bytes > self.budget.equal_share()
     }
 
     /// How many bytes the connection can add without becoming [excessive](Self::is_excessive).
     pub(super) fn room(&self) -> usize {
-        let (Budget { bytes, connections, .. }, limit) = (self.budget, self.budget.limits.queued_bytes);
-        let equal_share = limit / connections.load(Relaxed).max(1);
+        let (bytes, limit) = (&self.budget.bytes, self.budget.limits.queued_bytes);
+        let equal_share = self.budget.equal_share();
         limit.saturating_sub(bytes.load(Relaxed)).max(equal_share.saturating_sub(self.bytes))
     }
 
     /// Whether the connection may take `more` bytes at once: the node holds at most twice its limit, or `more` fits in an equal share. `more` isn't
     /// added to the node's total, because a single reply can be longer than the limit.
     pub(super) fn has_room_for(&self, more: usize) -> bool {
-        let (Budget { bytes, connections, .. }, limit) = (self.budget, self.budget.limits.queued_bytes);
-        bytes.load(Relaxed) / 2 <= limit || more <= limit / connections.load(Relaxed).max(1)
+        let (bytes, limit) = (&self.budget.bytes, self.budget.limits.queued_bytes);
+        bytes.load(Relaxed) / 2 <= limit || more <= self.budget.equal_share()
     }
 
     /// Whether the connection may have this many watches.

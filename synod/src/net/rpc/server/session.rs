@@ -17,6 +17,7 @@ use tokio_util::codec::LengthDelimitedCodecError;
 
 use super::batch::{Gathered, RunningBatch};
 use super::budget::{Activity, Budget, Share};
+use super::queries::{Queries, Reservation};
 use crate::base::message::{Request, Response};
 use crate::net::rpc::route::ANY_CALL;
 use crate::net::rpc::wire::{DEFAULT_GROUP, Frame, HEARTBEAT, MAX_RESPONSE_BYTES, Wire};
@@ -34,20 +35,16 @@ const MAX_BYTES: usize = 16 << 20;
 const WRITE_BYTES: usize = 1 << 20;
 /// What a request in progress costs besides its bytes, roughly.
 const REQUEST_BYTES: usize = 512;
-/// A query reserves room for a reply of the size of recent ones, and at least this much, because the application answers many queries at once.
-const MIN_REPLY_BYTES: usize = 64 << 10;
-const FIRST_REPLY_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Call,
-    /// With the bytes that it has reserved.
-    Query(usize),
+    Query(Reservation),
     Watch,
     Other,
 }
 
-/// A call or a query to a group other than the default one. Each group has its own limit, and a slow group must not block the connection. So the
+/// A call to a group other than the default one. Each group has its own limit, and a slow group must not block the connection. So the
 /// request counts towards the connection's limits only during the tick in which it began.
 #[derive(Clone, Copy)]
 struct InGroup {
@@ -121,7 +118,7 @@ pub(super) struct Session<'a> {
     finished: VecDeque<Finished>,
     /// The bytes that are counted for the open requests and those in `finished`.
     held_bytes: usize,
-    reply_bytes: usize,
+    queries: Queries<'a>,
     /// The bytes of this tick's requests [in groups](InGroup), and how many of any tick are running.
     group_bytes: usize,
     group_requests: usize,
@@ -170,7 +167,7 @@ impl<'a> Session<'a> {
             open: 0,
             finished: VecDeque::new(),
             held_bytes: 0,
-            reply_bytes: FIRST_REPLY_BYTES,
+            queries: Queries::new(budget),
             group_bytes: 0,
             group_requests: 0,
             tick_count: 0,
@@ -197,6 +194,7 @@ impl<'a> Session<'a> {
         while let Some((group, calls)) = self.gathered.pop_first() {
             self.start_calls(group, calls);
         }
+        self.start_queries();
         let was_full = !self.has_room();
         // Poll outside tokio's cooperative budget. Once that is used up, each further request would be polled in vain, in every step.
         let mut reply_bytes = 0;
@@ -217,8 +215,9 @@ impl<'a> Session<'a> {
             self.tick()?;
         }
         let is_sent = self.send(cx)?;
+        let has_started = self.start_queries();
         self.set_busy(self.open > 0);
-        if self.has_room() && was_full {
+        if self.has_room() && was_full || has_started {
             cx.waker().wake_by_ref();
         }
         Ok(is_sent && self.open == 0)
@@ -298,6 +297,7 @@ impl<'a> Session<'a> {
             }
             Frame::Cancel { id } => {
                 self.cancellable.get(&id).inspect(|request| request.abort());
+                self.queries.cancel(id);
                 // The client expects a sign of life after each request.
                 return self.wire.queue_frame(&Frame::Heartbeat);
             }
@@ -313,12 +313,31 @@ impl<'a> Session<'a> {
         let kind = match request {
             Request::Call(_) | Request::CallAs { .. } => Kind::Call,
             Request::Watch { .. } => self.admit_watch()?,
-            Request::Query(_) | Request::Stale(_) => Kind::Query(self.reply_bytes),
+            Request::Query(_) | Request::Stale(_) => {
+                let is_queued = self.queries.push((group, id), request, bytes + REQUEST_BYTES);
+                let busy =
+                    || self.note("queued_bytes", "the connection has reached its limit of open queries");
+                return if is_queued { Ok(()) } else { Err(Response::Busy(busy())) };
+            }
             _ => Kind::Other,
         };
         let ticket = self.count(id, group, kind, bytes);
         self.run(ticket, group, request);
         Ok(())
+    }
+
+    /// Starts waiting queries, unless earlier replies are still in the way. Returns whether it started any.
+    fn start_queries(&mut self) -> bool {
+        if !self.finished.is_empty() || self.wire.queued() >= WRITE_BYTES {
+            return false;
+        }
+        let mut last = None;
+        while let Some((id, query, reservation)) = self.queries.pop(last.unwrap_or(DEFAULT_GROUP)) {
+            let ticket = self.count(id, reservation.group, Kind::Query(reservation), 0);
+            self.run(ticket, reservation.group, query);
+            last = Some(reservation.group);
+        }
+        last.is_some()
     }
 
     /// Gathers a call, and those to the same group that have arrived right after it and fit into the limits.
@@ -355,13 +374,12 @@ impl<'a> Session<'a> {
     /// Counts a request against the limits.
     fn count(&mut self, id: u64, group: u64, kind: Kind, bytes: usize) -> Ticket {
         let (mut bytes, mut in_group) = (bytes + REQUEST_BYTES, None);
-        let reserved = if let Kind::Query(reserved) = kind { reserved } else { 0 };
-        if group != DEFAULT_GROUP && matches!(kind, Kind::Call | Kind::Query(_)) {
-            in_group = Some(InGroup { bytes: bytes + reserved, tick: self.tick_count });
-            self.group_bytes += std::mem::take(&mut bytes) + reserved;
+        if matches!(kind, Kind::Query(_)) {
+            bytes = 0;
+        } else if group != DEFAULT_GROUP && kind == Kind::Call {
+            in_group = Some(InGroup { bytes, tick: self.tick_count });
+            self.group_bytes += std::mem::take(&mut bytes);
             self.group_requests += 1;
-        } else {
-            self.held_bytes += reserved;
         }
         self.held_bytes += bytes;
         self.open += 1;
@@ -415,8 +433,8 @@ impl<'a> Session<'a> {
         if let Some(InGroup { bytes, tick }) = ticket.in_group {
             self.group_requests -= 1;
             self.group_bytes -= if tick == self.tick_count { bytes } else { 0 };
-        } else if let Kind::Query(reserved) = ticket.kind {
-            self.held_bytes -= reserved;
+        } else if let Kind::Query(reservation) = ticket.kind {
+            self.queries.release(reservation);
         }
     }
 
@@ -427,7 +445,7 @@ impl<'a> Session<'a> {
         if let Some(Response::Done(reply)) = &response {
             len = reply.len();
             if matches!(ticket.kind, Kind::Query(_)) {
-                self.reply_bytes = len.max(self.reply_bytes / 2).max(MIN_REPLY_BYTES);
+                self.queries.note_reply(len);
             }
             if len > REQUEST_BYTES && !self.has_room_for_reply(len) {
                 let why = self.note("queued_bytes", "the node has reached its limit of queued bytes");

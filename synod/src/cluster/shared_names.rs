@@ -1,0 +1,62 @@
+//! Finds the entries in the list for `bootstrap` that lead to several nodes, such as the name of a headless
+//! service or the address of a load balancer. A node joins through such an entry, but never advertises it.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use futures_util::future::join_all;
+
+use crate::address::resolve_all;
+use crate::net::rpc::{Probe, Request, Target};
+use crate::replica::launch::BoundNode;
+
+/// How many connections show whether one address leads to several nodes.
+const SAMPLES: usize = 5;
+/// A configuration has room for this many members.
+const MAX_RECORDS: usize = 64;
+
+pub(super) struct SharedName {
+    pub(super) entry: String,
+    /// The record that leads only to this node.
+    pub(super) own: Option<SocketAddr>,
+    /// The records at which other nodes have answered.
+    pub(super) others: BTreeSet<SocketAddr>,
+}
+
+impl SharedName {
+    /// Examines an entry. `is_own` says that it has just led to this node, whose data directory is `store`.
+    /// With `counts_silent`, further records of the same IP version count as nodes that are down.
+    pub(super) async fn find(
+        bound: &BoundNode,
+        store: u64,
+        (entry, is_own): (&str, bool),
+        counts_silent: bool,
+    ) -> Option<Self> {
+        let ports = bound.endpoint.ports();
+        // The probe of the entry itself reports a failed lookup.
+        let records = match resolve_all(&*ports.network, entry).await.ok()?.as_slice() {
+            [only] if is_own && *only != ports.address => vec![*only; SAMPLES],
+            [_] => return None,
+            records => records.iter().copied().take(MAX_RECORDS).collect(),
+        };
+        let ask = async |address: SocketAddr| {
+            let answer = Probe::new(&ports.network, Target::Address(address)).ask(Request::DESCRIBE).await;
+            Some((address, answer.ok()?.store))
+        };
+        let answers =
+            Vec::from_iter(join_all(records.clone().into_iter().map(ask)).await.into_iter().flatten());
+        let others = BTreeSet::from_iter(answers.iter().filter(|it| it.1 != store).map(|it| it.0));
+        let own = answers.iter().map(|it| it.0).find(|it| !others.contains(it));
+        let has_silent = |own: SocketAddr| {
+            records
+                .iter()
+                .any(|it| it.is_ipv4() == own.is_ipv4() && answers.iter().all(|answer| answer.0 != *it))
+        };
+        let stores = BTreeSet::from_iter(answers.iter().map(|it| it.1).chain(is_own.then_some(store)));
+        (stores.len() > 1 || counts_silent && own.is_some_and(has_silent)).then(|| Self {
+            entry: entry.to_owned(),
+            own,
+            others,
+        })
+    }
+}

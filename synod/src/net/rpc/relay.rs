@@ -1,0 +1,195 @@
+//! Reaches a member through another node, for a client behind a port forward, a load balancer or a firewall.
+//!
+//! ```text
+//!  client ── t │ len u16 │ "HOST:PORT" ──► any node ── f │ len u16 │ "ROLE NAME" ──► the member
+//! ```
+//!
+//! An ordinary RPC connection follows these headers, and the node in the middle only copies its bytes. So
+//! every request works, and the member applies its own limits and permissions to each client.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use synod_tcp::{Listener, Network, Stream};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::dial::{Dialled, Target, dial};
+use crate::base::message::Greeting;
+
+/// The first byte of a connection that asks for a relay, and of one that a node has relayed.
+pub(crate) const TO_MEMBER: u8 = b't';
+pub(crate) const FOR_CLIENT: u8 = b'f';
+/// How long a direct connection gets before a relayed one is tried beside it.
+const HEAD_START: Duration = Duration::from_millis(300);
+/// The pause after a relay has failed, so that the clients of a dead leader don't flood the other nodes.
+const PAUSE: Duration = Duration::from_millis(500);
+/// How often a relayed connection checks whether a direct one is possible.
+const DIRECT_INTERVAL: Duration = Duration::from_secs(10);
+/// How many relays a client remembers.
+const MAX_RELAYS: usize = 8;
+
+/// Opens connections: directly if possible, and otherwise through a node that was reached before.
+pub(super) struct Dialler {
+    pub(super) network: Arc<dyn Network>,
+    /// Members must reach each other directly, so only clients use relays.
+    is_client: bool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The best one is first.
+    relays: Vec<Target>,
+    /// The targets that no relay has reached lately.
+    failed: Vec<(Target, Instant)>,
+    /// A member's address that leads to another member from here.
+    diverted: Option<Target>,
+}
+
+impl Dialler {
+    pub(super) fn new(network: Arc<dyn Network>, is_client: bool) -> Arc<Self> {
+        Arc::new(Self { network, is_client, state: Mutex::default() })
+    }
+
+    /// Lets the next connection to this member go through the node that answers at its address. Returns
+    /// false if that isn't possible.
+    pub(super) fn divert(&self, target: &Target) -> bool {
+        let mut state = self.state();
+        let is_possible = state.relays.contains(target) && !state.has_failed(target);
+        state.diverted = is_possible.then(|| target.clone());
+        is_possible
+    }
+
+    /// Also returns whether a direct connection would be better. An error is that of the direct attempt.
+    pub(super) async fn dial(
+        &self,
+        target: &Target,
+        check: impl Fn(&Greeting) -> io::Result<()> + Copy,
+    ) -> io::Result<(Dialled, bool)> {
+        if self.state().diverted.take_if(|it| it == target).is_some() {
+            if let Some(dialled) = self.through(target, target, check).await {
+                return Ok((dialled, false));
+            }
+        }
+        let mut direct = pin!(async {
+            let dialled = dial(&*self.network, target, check).await?;
+            if self.is_client && dialled.1.relays {
+                let relays = &mut self.state().relays;
+                relays.retain(|it| it != target);
+                relays.insert(0, target.clone());
+                relays.truncate(MAX_RELAYS);
+            }
+            Ok::<_, io::Error>((dialled, false))
+        });
+        let mut relayed = Box::pin(async {
+            let relay = self.state().relay_for(target)?;
+            Some((self.through(&relay, target, check).await?, true))
+        });
+        let early = timeout(HEAD_START, &mut direct).await;
+        let outcome = match early {
+            Ok(outcome) => outcome,
+            Err(_) => tokio::select! {
+                biased;
+                outcome = &mut direct => outcome,
+                dialled = &mut relayed => match dialled {
+                    Some(dialled) => return Ok(dialled),
+                    None => return direct.await,
+                },
+            },
+        };
+        match outcome {
+            // A member that has refused this client must not be reached behind its back.
+            Err(error) if !is_refusal(&error) => relayed.await.ok_or(error),
+            outcome => outcome,
+        }
+    }
+
+    /// Returns once the target can be reached without a relay.
+    pub(super) async fn until_direct(
+        &self,
+        target: &Target,
+        check: impl Fn(&Greeting) -> io::Result<()> + Copy,
+    ) {
+        sleep(DIRECT_INTERVAL).await;
+        while dial(&*self.network, target, check).await.is_err() {
+            sleep(DIRECT_INTERVAL).await;
+        }
+    }
+
+    async fn through(
+        &self,
+        relay: &Target,
+        target: &Target,
+        check: impl Fn(&Greeting) -> io::Result<()>,
+    ) -> Option<Dialled> {
+        let dialled =
+            Box::pin(dial(&Relayed(Arc::clone(&self.network), target.to_string()), relay, check)).await;
+        let failed = |error: &io::Error| {
+            tracing::debug!("{relay} doesn't relay to {target}: {error}");
+            let mut state = self.state();
+            state.relays.sort_by_key(|it| it == relay);
+            state.failed.push((target.clone(), Instant::now()));
+        };
+        // Version 1 needs further connections, which wouldn't be relayed.
+        dialled.inspect_err(failed).ok().filter(|it| it.1.version != super::compat::VERSION)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.failed.retain(|(_, at)| at.elapsed() < PAUSE);
+        state
+    }
+}
+
+impl State {
+    fn has_failed(&self, target: &Target) -> bool {
+        self.failed.iter().any(|(it, _)| it == target)
+    }
+
+    fn relay_for(&self, target: &Target) -> Option<Target> {
+        self.relays.iter().find(|it| *it != target).filter(|_| !self.has_failed(target)).cloned()
+    }
+}
+
+/// An error of the system, such as that of a local firewall, doesn't come from the member.
+fn is_refusal(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy)
+        && error.raw_os_error().is_none()
+}
+
+/// A network whose connections ask for a relay to this member.
+struct Relayed(Arc<dyn Network>, String);
+
+#[async_trait]
+impl Network for Relayed {
+    async fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        self.0.listen(address).await
+    }
+
+    async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
+        let mut stream = self.0.connect(address).await?;
+        write_header(&mut stream, TO_MEMBER, &self.1).await.map(|()| stream)
+    }
+
+    async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+        self.0.resolve(name).await
+    }
+}
+
+pub(super) async fn write_header(stream: &mut dyn Stream, kind: u8, text: &str) -> io::Result<()> {
+    let [low, high] = u16::try_from(text.len()).map_err(io::Error::other)?.to_le_bytes();
+    stream.write_all(&[&[kind, low, high], text.as_bytes()].concat()).await
+}
+
+/// Returns the text of a header of either kind.
+pub(crate) async fn read_header(stream: &mut dyn Stream) -> io::Result<String> {
+    stream.read_u8().await?;
+    let mut text = vec![0; stream.read_u16_le().await?.into()];
+    stream.read_exact(&mut text).await?;
+    String::from_utf8(text).map_err(io::Error::other)
+}

@@ -1,0 +1,136 @@
+//! The rule for two clusters that meet, and a node's answers to the other one. `synod/spec/Rivalry.tla`
+//! specifies the rule, and [`rivalry`](crate::replica::rivalry) acts on it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_tcp::Network;
+use synod_transport::ids::{ClusterId, NodeId};
+use tokio::sync::watch;
+
+use super::DefaultReplica;
+use crate::address::{includes, is_same};
+use crate::base::message::takeover::{Claim, Restoration, TAKEN_OVER, Takeover, is_named_apart};
+use crate::net::rpc::{Beacon, Probe, Request, Response, Target};
+use crate::storage::record::Superseded;
+use crate::storage::recovery::are_related;
+
+/// A configuration has room for this many members.
+const MAX_ENCOUNTERS: usize = 64;
+
+/// What a node knows about other clusters.
+pub(crate) struct Rivalry {
+    pub(crate) network: Arc<dyn Network>,
+    /// How this node's cluster began, if it was restored or recovered.
+    pub(crate) restoration: watch::Sender<Option<Restoration>>,
+    /// The takeover that has stopped this node before, and that the operator has undone.
+    pub(crate) undone: Option<Superseded>,
+    /// The `host:port` of nodes that run another cluster, and that nobody has examined yet.
+    pub(crate) encounters: watch::Sender<Vec<String>>,
+    /// Set when another member has decided that the cluster stops.
+    pub(crate) accepted: watch::Sender<Option<(Takeover, NodeId)>>,
+}
+
+impl Rivalry {
+    pub(crate) fn encounter(&self, peer: &str) {
+        self.encounters.send_modify(|peers| {
+            if peers.len() < MAX_ENCOUNTERS && !includes(peers, peer) {
+                peers.push(peer.to_owned());
+            }
+        });
+    }
+}
+
+impl DefaultReplica {
+    /// The current member that a restore or a recovery has replaced. `None` if that cluster is a stranger.
+    pub(crate) fn replaced_by(&self, other: &Takeover) -> Option<NodeId> {
+        let Restoration { cluster, index, .. } = other.restoration;
+        let members = self.members();
+        let member = members
+            .iter()
+            .filter(|(_, it)| other.is_at(&self.changes.advertised(it)))
+            .map(|it| it.0)
+            .max()?;
+        let has_joined_since =
+            self.rivalry.undone.is_some_and(|it| it.by == cluster && it.member != member.get());
+        let is_later = index > self.changes.version().index.get();
+        let own = (self.identity.cluster, self.cluster_name.as_deref());
+        (is_later
+            && !has_joined_since
+            && member != self.identity.id
+            && continues(other, own, &self.advertised()))
+        .then_some(member)
+    }
+
+    /// Says whether this node would stop for the takeover. With `is_final`, it does.
+    pub(super) fn judge(&self, other: Takeover, is_final: bool) -> Response {
+        let Some(member) = self.replaced_by(&other) else {
+            return Response::Refused("it has replaced no current member".to_owned());
+        };
+        if is_final {
+            self.rivalry.accepted.send_replace(Some((other, member)));
+        }
+        Response::Done(Bytes::new())
+    }
+
+    /// `None` unless this node runs where its cluster was restored or recovered.
+    pub(super) fn takeover(&self) -> Option<Takeover> {
+        let own = self.changes.names.of(self.store).unwrap_or_else(|| self.address.to_string());
+        let restoration = self.rivalry.restoration.borrow().clone().filter(|it| is_same(&it.host, &own))?;
+        Some(Takeover {
+            restoration,
+            address: self.address,
+            cluster_name: self.cluster_name.clone(),
+            members: [own].into_iter().chain(self.advertised().into_iter().skip(1)).collect(),
+            listed: self.list.clone(),
+        })
+    }
+
+    pub(super) fn answer_beacon(&self, beacon: &Beacon) -> Response {
+        let name = self.changes.names.of(self.store);
+        let is_claimed =
+            beacon.cluster != self.identity.cluster.0 && beacon.is_for(name.as_deref(), self.address);
+        // A trial restore of this cluster may have this node in its list.
+        let is_related = are_related(ClusterId(beacon.cluster), self.identity.cluster);
+        if is_claimed && beacon.has_leader && !is_related && self.is_lone_founder() {
+            beacon.others.first().inspect(|sender| self.rivalry.encounter(sender));
+        }
+        Response::Done(if is_claimed && self.takeover().is_some() { TAKEN_OVER.into() } else { Bytes::new() })
+    }
+
+    /// Applies the rule for a cluster of release 5a67fd69, and returns a claim that stops it.
+    pub(super) async fn answer_contest(&self, other: Claim) -> Option<Claim> {
+        let own = self.takeover().filter(|own| other.members.iter().any(|it| own.is_at(it)))?;
+        let mut sender = Probe::new(&self.rivalry.network, Target::parse(other.members.first()?).ok()?);
+        let name = sender.ask(Request::DESCRIBE).await.ok()?.cluster_name;
+        let Response::Status(status) = sender.request(Request::Status).await.ok()? else { return None };
+        let is_replaced = own.restoration.index > status.committed
+            && continues(&own, (ClusterId(other.cluster), name.as_deref()), &other.members);
+        let (cluster, members) = (self.identity.cluster.0, own.members);
+        is_replaced.then_some(Claim { cluster, serving_since: Some(0), members, listed: Vec::new() })
+    }
+
+    /// The `host:port` of all members, with this node first.
+    pub(crate) fn advertised(&self) -> Vec<String> {
+        let (members, own) = (self.members(), self.identity.id);
+        let others = members.iter().filter(|(id, _)| *id != own).map(|(_, it)| it);
+        members.get(own).into_iter().chain(others).map(|it| self.changes.advertised(it)).collect()
+    }
+
+    /// Whether this node has created a cluster from a list of only itself, and is still alone in it.
+    pub(crate) fn is_lone_founder(&self) -> bool {
+        let founders = self.initial_cluster.as_ref().map(|it| it.founders.as_slice());
+        matches!(founders, Some([(store, ..)]) if *store == self.store.0)
+            && self.members().ids().ids() == [self.identity.id]
+    }
+}
+
+/// Whether the new cluster is meant for the clients of the old one: it has that cluster's data, or lists
+/// its other members. Otherwise it has only got an address that has become free.
+fn continues(new: &Takeover, (old, name): (ClusterId, Option<&str>), members: &[String]) -> bool {
+    let cluster = ClusterId(u128::from_be_bytes(new.restoration.cluster));
+    let lists_member = members.iter().any(|it| !new.is_at(it) && includes(&new.listed, it));
+    cluster != old
+        && (are_related(cluster, old) || lists_member)
+        && !is_named_apart(new.cluster_name.as_deref(), name)
+}
