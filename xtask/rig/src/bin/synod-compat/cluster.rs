@@ -100,6 +100,13 @@ impl Cluster {
         self.processes.start(node.id - 1, command)
     }
 
+    /// Makes a stopped node the only member of a new cluster.
+    pub(crate) fn recover(&self, node: &Node, programs: &Path) -> Result<()> {
+        let mut command = Command::new(programs.join("synod-kv"));
+        command.args(["recover", "--address", &node.address.to_string(), "--protocol", self.protocol]);
+        output(command.arg("--data").arg(&node.data)).map(drop)
+    }
+
     pub(crate) fn spawn_shards(&mut self, node: &Node, programs: &Path) -> Result<()> {
         let mut command = Command::new(programs.join(SHARDS));
         command.arg("serve").arg(&node.data).args([node.address.to_string(), addresses(&self.nodes)]);

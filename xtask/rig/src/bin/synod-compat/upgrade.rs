@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use crate::cargo::Workspace;
 use crate::cluster::{BOOKING, Cluster, Node, SHARDS, WAIT, client};
 use crate::load::{Load, Writer};
-use crate::release;
+use crate::{release, takeover};
 
 /// A node takes a snapshot after 64 MiB of commands, which are 256 values of the largest size.
 const BULK_BYTES: usize = 256 << 10;
@@ -20,6 +20,13 @@ const SEATS: u16 = 10_000;
 pub(crate) fn check(root: &Path) -> Result<bool> {
     let workspace = Workspace::open(root)?;
     let new = workspace.build("synod-kv")?;
+    let latest = release::programs(root, release::LATEST)?;
+    for (name, original, recovered) in [("old nodes", &latest, &new), ("a recovery", &new, &latest)] {
+        let meet = |cluster| takeover::run(cluster, original, recovered, *recovered == new);
+        if !passes(&format!("{name} of {}", release::LATEST), "raft", meet)? {
+            return Ok(false);
+        }
+    }
     for commit in release::UPGRADABLE {
         let old = release::programs(root, commit)?;
         for protocol in ["raft", "paxos"] {
