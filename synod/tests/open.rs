@@ -224,6 +224,7 @@ async fn a_node_keeps_its_protocol() {
     let opening = Node::open(data.path(), Sum::default()).listen("127.0.0.1:0");
     let other = opening.options(|options| options.protocol = Protocol::Paxos).start(Start::Existing).await;
     assert!(matches!(other, Err(StartError::Protocol("raft"))), "{other:?}");
+    assert_eq!(start_with(Protocol::Raft, data.path(), Start::Existing).await.client().call(&1).await, Ok(2));
 }
 
 #[synod_slow::slow]

@@ -117,8 +117,10 @@ pub enum StartError {
     #[error(
         "this node would serve a second cluster, because its peer {0} belongs to another cluster. First save a \
          copy of this node's data directory, which may have writes that the other cluster lacks. To join that \
-         cluster, start this node with an empty directory. To keep this node's data instead, stop the nodes of that \
-         cluster, move their data directories away, and start all nodes. To run a restored copy beside that cluster, \
+         cluster, start this node with an empty directory and that cluster's `bootstrap`. \
+         To keep this node's data instead, stop the nodes of that \
+         cluster, move their data directories away, give them this node's `bootstrap`, and start all nodes. \
+         To run a restored copy beside that cluster, \
          take its nodes out of `bootstrap`"
     )]
     OtherCluster(String),

@@ -79,8 +79,8 @@ pub(super) struct Search<'a> {
     shared: Vec<SharedName>,
     /// Whether the node has taken its name from the list.
     has_listed_name: bool,
-    /// Whether the node has run without a host name before.
-    was_nameless: bool,
+    /// Whether the node has joined through the list's only entry, and hasn't taken that name.
+    has_only_a_seed: bool,
     /// Since when the node has accepted beacons.
     listening: Option<Instant>,
     warn_at: Instant,
@@ -112,7 +112,7 @@ impl<'a> Search<'a> {
             outsiders: Vec::new(),
             shared: Vec::new(),
             has_listed_name: false,
-            was_nameless: false,
+            has_only_a_seed: false,
             listening: None,
             warn_at: Instant::now() + WARNING_DELAY,
             rounds: 0,
@@ -121,7 +121,11 @@ impl<'a> Search<'a> {
     }
 
     /// Finds the name to advertise for a node that has run before. `earlier` is the name under which it was listed then.
-    pub(crate) async fn relocate(mut self, earlier: Option<String>) -> Result<(), StartError> {
+    pub(crate) async fn relocate(
+        mut self,
+        earlier: Option<String>,
+        has_joined: bool,
+    ) -> Result<(), StartError> {
         if self.bound.is_advertised() {
             return Ok(());
         }
@@ -135,7 +139,7 @@ impl<'a> Search<'a> {
         if let Some(name) = listed.filter(|name| fits(name)) {
             return self.bound.advertise(name.clone()).await;
         }
-        self.was_nameless = earlier.is_none_or(|it| it.parse::<SocketAddr>().is_ok());
+        self.has_only_a_seed = earlier.is_none() && has_joined && self.peers.len() == 1;
         self.round(false).await;
         while !self.locate().await? && self.bound.address.ip().is_unspecified() {
             self.pause(self.why_unlocated()).await;
@@ -239,8 +243,9 @@ impl<'a> Search<'a> {
             let mut answers = self.outsiders.iter().filter(|(other, _)| other == member);
             answers.any(|(_, it)| it.as_ref().is_ok_and(|it| matches!(it.stage, Stage::Empty { .. })))
         };
-        let is_stranger =
-            self.outsiders.iter().any(|(_, it)| it.as_ref().is_err_and(|it| it.kind == OTHER_NAME));
+        let sender = self.responder.members().into_iter().next();
+        let answer = self.outsiders.iter().find(|(member, _)| Some(member) == sender.as_ref());
+        let is_stranger = answer.is_some_and(|(_, it)| it.as_ref().is_err_and(|it| it.kind == OTHER_NAME));
         let are_gone = self.responder.members().iter().all(|it| includes(self.peers, it) || is_gone(it));
         self.listening.is_some_and(|since| since.elapsed() >= beacon::QUIET) && (are_gone || is_stranger)
     }
@@ -261,11 +266,11 @@ impl<'a> Search<'a> {
 
     /// Looks for entries that lead to several nodes.
     async fn find_shared_names(&mut self) {
-        let (bound, store, counts_silent) = (&*self.bound, self.store, self.was_nameless);
+        let (bound, store, is_presumed) = (&*self.bound, self.store, self.has_only_a_seed);
         let mut searches = Vec::new();
         for (peer, answer) in self.peers.iter().zip(&self.answers) {
             if let Ok(answer) = answer {
-                searches.push(SharedName::find(bound, store, (peer, answer.store == store), counts_silent));
+                searches.push(SharedName::find(bound, store, (peer, answer.store == store), is_presumed));
             }
         }
         self.shared = join_all(searches).await.into_iter().flatten().collect();

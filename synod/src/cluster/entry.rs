@@ -13,7 +13,7 @@ use crate::address::includes;
 use crate::base::error::StartError;
 use crate::replica::launch::BoundNode;
 use crate::replica::peers::StoredPeers;
-use crate::storage::directory::Directory;
+use crate::storage::directory::{Directory, FIRST};
 use crate::storage::record::Joining;
 
 /// How a node starts, unless it uses [`NodeBuilder::bootstrap`](crate::NodeBuilder::bootstrap) with a list of peers.
@@ -109,7 +109,10 @@ pub(super) async fn enter(
     let (stored, store) = (stored?, directory.record.store().0);
     if directory.record.node_identity.is_some() || stored.is_some() {
         Search::new(bound, &responder, store, &peers, progress)?
-            .relocate(names?.remove(&store).flatten())
+            .relocate(
+                names?.remove(&store).flatten(),
+                directory.record.node_identity.is_some_and(|it| it.id != FIRST),
+            )
             .await?;
         let directory =
             exclude_rivals(bound, &responder, directory, Some(peers.clone()), Vec::new(), progress).await?;

@@ -95,11 +95,14 @@ impl Rivals {
         // A cluster that has shrunk to one node may still list former hosts, whatever those run today.
         let had_peers = directory.record.initial_cluster()?.is_some_and(|it| it.founders.len() > 1);
         if had_peers || directory.alone_since()?.is_none() {
-            rivals.successor = directory.record.superseded()?.map(|it| ClusterId(u128::from_be_bytes(it.by)));
-            // Otherwise this cluster would serve again whenever the other one is down or cut off. Leaving a
-            // peer out of the list is how an operator says that it is gone.
-            let host = rivals.successor.and(rivals.known.first().cloned());
-            rivals.required = list.unwrap_or_else(|| Vec::from_iter(host));
+            let superseded = directory.record.superseded()?;
+            rivals.successor = superseded.as_ref().map(|it| ClusterId(u128::from_be_bytes(it.by)));
+            // Otherwise this cluster would serve again whenever the other one is down or cut off. An operator
+            // says that the restored host is gone with a new list that leaves it out.
+            let host = superseded
+                .filter(|it| it.list == listed || listed.is_empty())
+                .and(rivals.known.first().cloned());
+            rivals.required = listed.into_iter().chain(host).collect();
             return Ok((!rivals.peers.is_empty()).then_some(rivals));
         }
         let members = vec![host.clone()];
@@ -158,14 +161,15 @@ impl Rivals {
                 responder.take_over(self.takeover.clone());
                 stopping.clone_from(&replaced);
             }
-            obstacles.extend(replaced.iter().map(|it| format!("{it} still runs the old cluster")));
+            obstacles
+                .extend(replaced.iter().map(|it| format!("{it} still runs the old cluster; stop that node")));
             match (std::mem::replace(&mut is_confirming, obstacles.is_empty()), is_confirming) {
                 (true, true) => return None,
                 (false, true) => continue,
                 (_, false) => {}
             }
             let step = format!(
-                "this node waits until it knows that no peer runs another cluster: {}. If those hosts are gone, start it once without them in `bootstrap`",
+                "this node waits until it knows that no peer runs another cluster: {}. If those hosts are gone, start it once with another `bootstrap` that doesn't list them",
                 obstacles.join("; ")
             );
             progress.report(&step);
@@ -198,7 +202,9 @@ impl Rivals {
         let answer = probe.request(Request::DESCRIBE).await;
         let other = probe.cluster().filter(|(it, _)| *it != self.cluster && Some(*it) != self.tolerated);
         match (answer, other) {
-            (Ok(Response::Description(it)), Some(other)) => self.compare(bound, &mut probe, other, &it).await,
+            (Ok(Response::Description(it)), Some(other)) => {
+                self.compare(bound, &mut probe, other, (peer, &it)).await
+            }
             (Ok(Response::Description(it)), None) => {
                 match it.contender.map(|contender| (contender, it.store)) {
                     Some(rank) if self.rank.is_none_or(|own| rank < own) => Found::Rival(Vec::new()),
@@ -232,7 +238,7 @@ impl Rivals {
         bound: &BoundNode,
         probe: &mut Probe,
         (other, members): (ClusterId, Vec<String>),
-        peer: &Description,
+        (address, peer): (&str, &Description),
     ) -> Found {
         let mut claims_this_node = members.iter().any(|it| bound.is_at(it));
         if let Some(takeover) = self.takeover.clone().map(Box::new) {
@@ -250,8 +256,8 @@ impl Rivals {
             (Some((Contender::Restored, _)), _) => true,
             (None, Some(successor)) => successor == other || are_related(successor, other),
             _ if is_named_apart(self.cluster_name.as_deref(), peer.cluster_name.as_deref()) => false,
-            (None, None) => true,
-            (Some(_), _) => claims_this_node || is_recovered(other) && are_related(other, self.cluster),
+            _ if includes(&self.known, address) => true,
+            _ => claims_this_node || is_recovered(other) && are_related(other, self.cluster),
         };
         if is_rival { Found::Rival(members) } else { Found::Nothing }
     }

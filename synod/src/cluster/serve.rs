@@ -28,7 +28,11 @@ pub(crate) fn open(node: &StartedReplica, handler: Arc<dyn Rpc>) -> Link {
         cluster: Some(group.identity.cluster),
         members: Box::new(move || roster.changes.roster()),
         store: Some(group.store.0),
-        relay: Some(Relay { network, locate: Box::new(move |member| locate(&members, member)) }),
+        relay: Some(Relay {
+            network,
+            dials_tls: group.security.dials_tls(),
+            locate: Box::new(move |member| locate(&members, member)),
+        }),
         max_command_bytes: options.driver.max_frame_bytes,
         shutdown: lifecycle.shutdown.clone(),
     };

@@ -25,17 +25,17 @@ pub(super) struct SharedName {
 
 impl SharedName {
     /// Examines an entry. `is_own` says that it has just led to this node, whose data directory is `store`.
-    /// With `counts_silent`, further records of the same IP version count as nodes that are down.
+    /// With `is_presumed`, the entry counts as shared even if no other node answers.
     pub(super) async fn find(
         bound: &BoundNode,
         store: u64,
         (entry, is_own): (&str, bool),
-        counts_silent: bool,
+        is_presumed: bool,
     ) -> Option<Self> {
         let ports = bound.endpoint.ports();
         // The probe of the entry itself reports a failed lookup.
         let records = match resolve_all(&*ports.network, entry).await.ok()?.as_slice() {
-            [only] if is_own && *only != ports.address => vec![*only; SAMPLES],
+            [only] if is_own && (is_presumed || *only != ports.address) => vec![*only; SAMPLES],
             [_] => return None,
             records => records.iter().copied().take(MAX_RECORDS).collect(),
         };
@@ -47,16 +47,7 @@ impl SharedName {
             Vec::from_iter(join_all(records.clone().into_iter().map(ask)).await.into_iter().flatten());
         let others = BTreeSet::from_iter(answers.iter().filter(|it| it.1 != store).map(|it| it.0));
         let own = answers.iter().map(|it| it.0).find(|it| !others.contains(it));
-        let has_silent = |own: SocketAddr| {
-            records
-                .iter()
-                .any(|it| it.is_ipv4() == own.is_ipv4() && answers.iter().all(|answer| answer.0 != *it))
-        };
         let stores = BTreeSet::from_iter(answers.iter().map(|it| it.1).chain(is_own.then_some(store)));
-        (stores.len() > 1 || counts_silent && own.is_some_and(has_silent)).then(|| Self {
-            entry: entry.to_owned(),
-            own,
-            others,
-        })
+        (stores.len() > 1 || is_presumed).then(|| Self { entry: entry.to_owned(), own, others })
     }
 }

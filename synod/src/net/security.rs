@@ -92,6 +92,10 @@ impl Security {
         self.tls.as_ref().is_some_and(|tls| tls.mode() == TlsMode::Require)
     }
 
+    pub(crate) fn dials_tls(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.mode() != TlsMode::Allow)
+    }
+
     /// Whether other nodes would accept these credentials as those of a node.
     pub(crate) fn fits_a_node(&self) -> bool {
         self.tls.as_ref().is_none_or(|tls| tls.credentials().role() == Role::Peer)
@@ -145,7 +149,7 @@ impl Security {
 
     /// The network for outgoing connections.
     pub(crate) fn dialling(&self, network: Arc<dyn Network>) -> Arc<dyn Network> {
-        match self.tls.clone().filter(|tls| tls.mode() != TlsMode::Allow) {
+        match self.tls.clone().filter(|_| self.dials_tls()) {
             Some(tls) => Arc::new(encrypted::Encrypted::new(network, tls)),
             None => network,
         }
@@ -162,6 +166,10 @@ impl Security {
 #[cfg(not(feature = "tls"))]
 impl Security {
     pub(crate) fn requires_tls(&self) -> bool {
+        false
+    }
+
+    pub(crate) fn dials_tls(&self) -> bool {
         false
     }
 

@@ -47,13 +47,14 @@ pub(super) async fn run(group: Arc<DefaultReplica>, router: Router, record: Shar
     let mut accepted = group.rivalry.accepted.subscribe();
     let found = tokio::select! {
         biased;
-        told = async { accepted.wait_for(Option::is_some).await.ok()?.clone() } => told.map(superseded),
+        told = async { accepted.wait_for(Option::is_some).await.ok()?.clone() } => told.map(|it| superseded(&group, it)),
         found = examine(&group, &router) => found,
     };
     let Some((rivals, superseded)) = found else { return };
     let why = StartError::OtherCluster(rivals.first().cloned().unwrap_or_default()).to_string();
     tracing::error!("{why}");
-    let store = record.with(move |it| it.set_superseded(superseded).and_then(|()| it.set_rivals(&rivals)));
+    let store =
+        record.with(move |it| it.set_superseded(superseded.as_ref()).and_then(|()| it.set_rivals(&rivals)));
     let stored = timeout(group.changes.health.overdue_after, store).await;
     if !matches!(stored, Ok(Ok(()))) {
         tracing::warn!(?stored, "cannot store the members of that cluster, so the next start won't ask them");
@@ -64,8 +65,11 @@ pub(super) async fn run(group: Arc<DefaultReplica>, router: Router, record: Shar
 /// The members of the cluster that stops this node, and its takeover if it has made one.
 type Rival = (Vec<String>, Option<Superseded>);
 
-fn superseded((takeover, member): (Takeover, NodeId)) -> Rival {
-    (takeover.members, Some(Superseded { by: takeover.restoration.cluster, member: member.get() }))
+fn superseded(group: &DefaultReplica, (takeover, member): (Takeover, NodeId)) -> Rival {
+    (
+        takeover.members,
+        Some(Superseded { by: takeover.restoration.cluster, member: member.get(), list: group.list.clone() }),
+    )
 }
 
 async fn examine(group: &DefaultReplica, router: &Router) -> Option<Rival> {
@@ -78,7 +82,7 @@ async fn examine(group: &DefaultReplica, router: &Router) -> Option<Rival> {
             // After a failure, the next beacon leads here again.
             let rival = match group.is_lone_founder() {
                 true => find_original(group, &mut probe).await,
-                false => accept_takeover(group, router, &mut probe).await.map(superseded),
+                false => accept_takeover(group, router, &mut probe).await.map(|it| superseded(group, it)),
             };
             if rival.is_some() {
                 return rival;

@@ -72,12 +72,14 @@ pub(crate) struct Joining {
 }
 
 /// A restore or a recovery that has stopped this node.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Superseded {
     /// The id of the new cluster, big-endian.
     pub(crate) by: [u8; 16],
     /// The id of the member that it has replaced.
     pub(crate) member: u64,
+    /// This node's list for `bootstrap` at that time.
+    pub(crate) list: Vec<String>,
 }
 
 /// A node's identity and its other small records. All methods block.
@@ -159,6 +161,12 @@ impl NodeRecord {
         Ok(self.joining()?.is_some() && self.identity.state.get(PEERS)?.is_some())
     }
 
+    /// Forgets the cluster that a new node has asked to join.
+    pub(crate) fn abandon_join(&mut self) -> Result<(), StoreError> {
+        self.set(CLUSTER_NAME, None::<&String>)?;
+        self.set_joining(None)
+    }
+
     pub(crate) fn set_joining(&mut self, joining: Option<&Joining>) -> Result<(), StoreError> {
         self.set(JOINING, joining)
     }
@@ -217,8 +225,8 @@ impl NodeRecord {
         self.identity.get(SUPERSEDED)
     }
 
-    pub(crate) fn set_superseded(&mut self, superseded: Option<Superseded>) -> Result<(), StoreError> {
-        self.set(SUPERSEDED, superseded.as_ref())
+    pub(crate) fn set_superseded(&mut self, superseded: Option<&Superseded>) -> Result<(), StoreError> {
+        self.set(SUPERSEDED, superseded)
     }
 
     /// The members of the cluster that has stopped this node, or kept it from starting.

@@ -70,13 +70,16 @@ async fn wiped_nodes_create_no_second_cluster_while_a_peer_with_data_is_down_or_
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn nodes_with_different_lists_create_nothing() {
-    let hosts = hosts(3);
+    let mut hosts = hosts(3);
     let mut starting = [
         tokio::spawn(hosts[0].builder().bootstrap(["db-0:7000", "db-2:7000"])),
         tokio::spawn(hosts[1].builder().bootstrap(["db-1:7000", "db-2:7000"])),
         hosts[2].bootstrap(),
     ];
     assert_waiting(&mut starting).await;
+    starting.iter().for_each(tokio::task::JoinHandle::abort);
+    hosts.iter_mut().for_each(Host::crash);
+    assert_eq!(members(&running(hosts.iter().map(Host::bootstrap)).await[0]).await, voters(3));
 }
 
 #[synod_slow::slow]
@@ -158,11 +161,15 @@ async fn nodes_that_advertise_the_same_name_dont_remove_each_other() {
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_name_of_several_nodes_creates_no_cluster() {
-    let hosts = hosts(2);
+    let mut hosts = hosts(2);
     hosts[0].network.set_records("db", hosts.iter().map(|it| it.ip));
     let mut starting: Vec<_> =
         hosts.iter().map(|host| tokio::spawn(host.builder().bootstrap(["db:7000"]))).collect();
     assert_says(soon(starting.remove(0)).await.unwrap().unwrap_err(), "belongs to several nodes");
+    starting[0].abort();
+    hosts[1].crash();
+    let start = |it: &Host| tokio::spawn(it.builder().bootstrap(["db-0:7000", "db-1:7000"]));
+    assert_eq!(members(&running(hosts.iter().map(start)).await[0]).await, voters(2));
 }
 
 #[synod_slow::slow]
@@ -227,6 +234,8 @@ async fn a_node_that_listens_everywhere_finds_itself_in_the_list_also_after_a_re
         node.stop().await;
     }
     assert_says(everywhere().start(Start::Existing).await.unwrap_err(), "advertise a name");
+    let node = everywhere().advertise("renamed:7000").start(Start::Existing).await.unwrap();
+    assert_eq!(node.call(&1).await, Ok(4));
 }
 
 /// All addresses lead to the listener on 0.0.0.0.
@@ -261,4 +270,8 @@ async fn a_wrong_list_is_an_error_at_once() {
     ] {
         assert_says(soon(host.builder().bootstrap([list])).await.unwrap_err(), expected);
     }
+    let learner = host.builder().options(|it| it.votes = false);
+    assert_says(soon(learner.bootstrap(["db-0:7000"])).await.unwrap_err(), "all of those vote");
+    let corrected = soon(host.builder().bootstrap(["db-0:7000, DB-0:7000,"])).await.unwrap();
+    assert_eq!(corrected.call(&1).await, Ok(1));
 }

@@ -128,7 +128,8 @@ impl Network for Encrypted {
 async fn a_relayed_client_keeps_its_name_and_its_role_and_reaches_only_members() {
     let pki = Pki::new();
     let leader = pki.node().await;
-    let learner = builder(&MemoryStorage::new()).tls(pki.tls("node", Role::Peer));
+    let learner =
+        builder(&MemoryStorage::new()).tls(pki.tls("node", Role::Peer).with_mode(synod::TlsMode::Prefer));
     let join = Start::join([leader.address().to_string()]);
     let learner = learner.options(|it| it.votes = false).start(join).await.unwrap();
     let entry = learner.address();
@@ -142,6 +143,10 @@ async fn a_relayed_client_keeps_its_name_and_its_role_and_reaches_only_members()
     // This request goes straight to the leader, so only the leader sees it.
     assert_says(remote.admin().snapshot(1).await.unwrap_err(), "\"alice\" has the role client");
     connect(Role::Admin).admin().snapshot(1).await.unwrap();
+    let outside = Routed(Tcp::default(), Arc::new(move |to| (to == entry).then_some(to)));
+    let plaintext = Remote::connect_on(outside, [entry.to_string()]).client::<Sum>();
+    assert_eq!(plaintext.ask(&Total).await, Ok(1));
+    plaintext.with_timeout(Duration::from_secs(2)).call(&1).await.unwrap_err();
 
     let outsider = pki.node().await.address().to_string();
     for (kind, text, expected) in [(b'f', "peer mallory", "only a peer"), (b't', &*outsider, "no member")] {
@@ -182,7 +187,9 @@ async fn nodes_join_and_restart_with_one_name_that_leads_to_themselves_first() {
         );
 
         hosts.iter_mut().for_each(Host::crash);
-        let nodes = [running([start(&hosts[1])]).await, running([start(&hosts[2])]).await].concat();
+        let alone = start(&hosts[1]);
+        hosts[1].network.set_records("db", [hosts[1].ip]);
+        let nodes = [running([alone]).await, running([start(&hosts[2])]).await].concat();
         assert_eq!(nodes[0].call(&1).await, Ok(1));
         assert_eq!(members(&nodes[0]).await, before);
     }

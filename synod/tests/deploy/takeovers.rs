@@ -235,3 +235,48 @@ async fn a_restore_uses_a_directory_in_which_a_node_has_only_waited() {
     assert_says(on_disk().restore(&backup).await.unwrap_err(), "not empty");
     assert_eq!(on_disk().start(Start::Existing).await.unwrap().ask(&Total).await, Ok(5));
 }
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn the_old_site_can_be_kept_although_the_new_one_has_another_list() {
+    let (mut hosts, old, _new) = two_sites(Protocol::Raft).await;
+    hosts[0].network.heal();
+    assert_stopped(&old).await;
+    hosts[2..].iter_mut().for_each(Host::wipe);
+    for node in &running(hosts.iter().map(join_only)).await {
+        assert_eq!(node.ask(&Total).await, Ok(105));
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn stopped_nodes_wait_for_a_restored_host_that_they_never_listed_until_their_list_changes() {
+    let (mut hosts, old, directory) = backed_up(Protocol::Raft).await;
+    hosts.push(hosts[0].another(3));
+    let _fourth = soon(named(&hosts[3]).bootstrap(PEERS)).await.unwrap();
+    pass(MEETING).await;
+    restore(&mut hosts[3..], &directory).await;
+    let _restored = soon(named(&hosts[3]).bootstrap(PEERS)).await.unwrap();
+    assert_stopped(&old).await;
+    hosts[3].crash();
+    let mut waiting = [hosts[0].bootstrap()];
+    assert_waiting(&mut waiting).await;
+    waiting[0].abort();
+    hosts[0].crash();
+    let start = |it: &Host| tokio::spawn(it.builder().bootstrap([format!("{}:7000", it.name)]));
+    assert_eq!(running(hosts[..3].iter().map(start)).await[0].call(&1).await, Ok(6));
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_recovered_node_waits_until_the_operator_stops_an_old_node_that_reaches_no_voter() {
+    let (mut hosts, _old, _) = backed_up(Protocol::Raft).await;
+    let fourth = hosts[0].another(3);
+    let learner = soon(named(&fourth).options(|it| it.votes = false).bootstrap(PEERS)).await.unwrap();
+    hosts.iter_mut().for_each(Host::crash);
+    hosts[0].builder().recover().await.unwrap();
+    let mut recovered = [tokio::spawn(hosts[0].builder().bootstrap([PEERS[0], "db-3:7000"]))];
+    assert_waiting(&mut recovered).await;
+    learner.stop().await;
+    assert_eq!(running(recovered).await[0].call(&1).await, Ok(6));
+}

@@ -108,10 +108,11 @@ impl Routes {
     /// Reads the header of a relayed connection, if there is one, and hands the client to the RPC server.
     async fn admit(&self, first: u8, mut client: Client) -> io::Result<()> {
         let header = if first == b'g' { None } else { Some(read_header(&mut client.stream).await?) };
+        // A relay sends an empty header for a client without TLS.
+        let is_plaintext =
+            client.caller.name.is_none() || first == FOR_CLIENT && header.as_deref() == Some("");
         let refusal = match first {
-            _ if self.security.requires_tls() && client.caller.name.is_none() => {
-                Some(("plaintext", NEEDS_TLS))
-            }
+            _ if self.security.requires_tls() && is_plaintext => Some(("plaintext", NEEDS_TLS)),
             FOR_CLIENT if client.caller.role < Role::Peer => Some(("role", "only a peer may relay a client")),
             _ => None,
         };
@@ -120,6 +121,7 @@ impl Routes {
             return rpc::refuse(client.stream, rpc::Refusal::Denied(why.to_owned())).await;
         }
         match header {
+            Some(caller) if first == FOR_CLIENT && caller.is_empty() => client.caller = Caller::PLAINTEXT,
             Some(caller) if first == FOR_CLIENT => {
                 let (role, name) = caller.split_once(' ').ok_or(io::ErrorKind::InvalidData)?;
                 client.caller =

@@ -45,7 +45,7 @@ pub(super) struct Dialler {
 struct State {
     /// The best one is first.
     relays: Vec<Target>,
-    /// The targets that no relay has reached lately.
+    /// The targets for which no relay is tried at the moment.
     failed: Vec<(Target, Instant)>,
     /// A member's address that leads to another member from here.
     diverted: Option<Target>,
@@ -76,8 +76,16 @@ impl Dialler {
                 return Ok((dialled, false));
             }
         }
+        // A node that was reached before has most likely failed, and a relay would only delay the failover.
+        let was_direct = self.state().relays.contains(target);
         let mut direct = pin!(async {
-            let dialled = dial(&*self.network, target, check).await?;
+            let dialled = dial(&*self.network, target, check).await;
+            if was_direct && dialled.is_err() {
+                let mut state = self.state();
+                state.relays.retain(|it| it != target);
+                state.failed.push((target.clone(), Instant::now()));
+            }
+            let dialled = dialled?;
             if self.is_client && dialled.1.relays {
                 let relays = &mut self.state().relays;
                 relays.retain(|it| it != target);
@@ -87,7 +95,7 @@ impl Dialler {
             Ok::<_, io::Error>((dialled, false))
         });
         let mut relayed = Box::pin(async {
-            let relay = self.state().relay_for(target)?;
+            let relay = self.state().relay_for(target).filter(|_| !was_direct)?;
             Some((self.through(&relay, target, check).await?, true))
         });
         let early = timeout(HEAD_START, &mut direct).await;

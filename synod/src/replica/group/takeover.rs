@@ -52,7 +52,7 @@ impl DefaultReplica {
             .map(|it| it.0)
             .max()?;
         let has_joined_since =
-            self.rivalry.undone.is_some_and(|it| it.by == cluster && it.member != member.get());
+            self.rivalry.undone.as_ref().is_some_and(|it| it.by == cluster && it.member != member.get());
         let is_later = index > self.changes.version().index.get();
         let own = (self.identity.cluster, self.cluster_name.as_deref());
         (is_later

@@ -134,7 +134,7 @@ pub(crate) fn run_restore(
         lost => successor(lost, &directory.environment)?,
     };
     let identity = NodeIdentity { cluster, id: FIRST };
-    directory.record.set_joining(None)?;
+    directory.record.abandon_join()?;
     directory.set_node_identity(identity)?;
     path.as_deref().map_or(Ok(()), failed_restore::check)?;
     directory.record.identity.state.set(RESTORING, &[])?;

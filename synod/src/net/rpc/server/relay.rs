@@ -24,6 +24,7 @@ type Locate = dyn Fn(&str) -> Option<SocketAddr> + Send + Sync;
 /// How a node reaches the members. It connects to nothing else for a client.
 pub(crate) struct Relay {
     pub(crate) network: Arc<dyn Network>,
+    pub(crate) dials_tls: bool,
     pub(crate) locate: Box<Locate>,
 }
 
@@ -40,9 +41,13 @@ impl Relay {
             address.ok_or_else(|| io::Error::other("the node reaches no member at that address"))?;
         within(CONNECT_TIMEOUT, async {
             let mut stream = self.network.connect(address).await?;
-            // A caller with this node's own role needs no header, so it also reaches earlier releases.
-            if let Some(name) = caller.name.as_ref().filter(|_| caller.role < Role::Peer) {
-                write_header(&mut stream, FOR_CLIENT, &format!("{} {name}", caller.role)).await?;
+            // A caller with this node's own permissions needs no header, so it also reaches earlier releases.
+            let header = match &caller.name {
+                Some(name) => (caller.role < Role::Peer).then(|| format!("{} {name}", caller.role)),
+                None => self.dials_tls.then(String::new),
+            };
+            if let Some(header) = header {
+                write_header(&mut stream, FOR_CLIENT, &header).await?;
             }
             stream.write_all(&[MAGIC.as_slice(), &version.to_le_bytes()].concat()).await?;
             stream.flush().await.map(|()| stream)
