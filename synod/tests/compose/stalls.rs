@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use synod::groups::GroupSpec;
 use synod::testing::{Cluster, MemoryNetwork};
 use synod::{App, ApplyError, CallError, Client, Consistency, Context, Node, Protocol, StartError};
+use synod_kit::until_async;
 
-use super::PROTOCOLS;
+use super::{PROTOCOLS, quick};
 use crate::support::{Hosts, assert_says, pass, simulate, soon};
 
 /// A broken one fails on [`FATAL`], after it has changed its state.
@@ -181,6 +182,8 @@ async fn a_joiner_that_stalls_says_why() {
     let joiner = hosts.builder(1, Sum { sum: 0, is_broken: true });
     let error = soon(joiner.start(hosts.entry(1))).await.unwrap_err();
     assert!(matches!(&error, StartError::Failed(why) if why.contains("the disk is on fire")), "{error}");
+    let corrected = hosts.start::<Sum>(1, hosts.entry(1)).await;
+    assert_eq!(soon(corrected.read(Consistency::Linearizable, |it| it.sum)).await, Ok(13));
 }
 
 /// The default group and another one.
@@ -246,4 +249,65 @@ async fn a_stalled_node_is_not_preferred() {
     pass(Duration::from_secs(15)).await;
     assert_ne!(cluster.leader().await, 0);
     assert_eq!(cluster.node(1).status().term, term);
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn nodes_stay_ready_if_each_has_a_stalled_replica_of_another_group() {
+    const KINDS: [&str; 3] = ["a", "b", "c"];
+    let started = AtomicU64::new(0);
+    let build = move |storage| {
+        let own = started.fetch_add(1, Relaxed);
+        (0..).zip(KINDS).fold(Node::builder(storage, Sum::default()), |node, (at, kind)| {
+            node.group_kind(kind, move || Sum { sum: 0, is_broken: at == own })
+        })
+    };
+    let cluster = simulate(3, build).await;
+    let groups = cluster.remote().groups();
+    for (kind, expected) in KINDS.into_iter().zip([[false, true, true], [false, false, true], [true; 3]]) {
+        groups.create(kind, kind).await.unwrap();
+        assert_eq!(groups.open::<Sum>(kind).await.unwrap().call(&FATAL).await, Ok(13));
+        pass(Duration::from_secs(10)).await;
+        for (at, is_ready) in expected.into_iter().enumerate() {
+            assert_eq!(cluster.node(at).check_ready().await.is_ok(), is_ready, "node {at} after {kind}");
+        }
+    }
+}
+
+/// Its commands wait while the test holds [`GATE`].
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Gated;
+
+static GATE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+impl App for Gated {
+    type Command = ();
+    type Reply = ();
+
+    fn apply(&mut self, (): (), _index: u64) {
+        drop(GATE.blocking_lock());
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_group_that_hangs_everywhere_does_not_keep_a_new_node_unready() {
+    let hosts = Hosts::on_disk(&MemoryNetwork::new(), quick);
+    let start = |at| hosts.builder(at, Sum::default()).group_kind("gated", || Gated).start(hosts.entry(at));
+    let first = start(0).await.unwrap();
+    first.groups().create("a", "gated").await.unwrap();
+    let client = first.groups().open::<Gated>("a").await.unwrap();
+    client.call(&()).await.unwrap();
+    let _closed = GATE.lock().await;
+    client.with_timeout(Duration::from_millis(500)).call(&()).await.unwrap_err();
+
+    let node = start(1).await.unwrap();
+    let hangs = async || {
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_millis(100)).await;
+        tokio::time::resume();
+        node.admin().details().await.unwrap().stall.is_some_and(|it| it.contains("may hang"))
+    };
+    until_async(hangs).await;
+    until_async(async || node.check_ready().await.is_ok()).await;
 }

@@ -172,10 +172,12 @@ impl Census {
         find(DEFAULT_GROUP, &self.default_voters()).map(|it| (None, it)).or_else(others)
     }
 
-    /// Whether a group has a voter that applies its commands.
+    /// Whether a group has a voter on a node without any stalled replica.
     pub(crate) fn can_apply(&self, group: u64) -> bool {
         let sets = self.catalog.groups.get(&group).map(|record| self.voters(group, record));
-        let applies = |voter: &(NodeId, Fate)| self.applies(*voter, |it| it.stalled.contains(&group));
+        let applies = |voter: &(NodeId, Fate)| {
+            self.applies(*voter, |it| it.is_default_stalled || !it.stalled.is_empty())
+        };
         sets.iter().flatten().flatten().any(applies)
     }
 

@@ -8,12 +8,12 @@ use synod_membership::redundancy::{Condition, Replica};
 use synod_node::{Consistency, ReadError};
 use synod_transport::ids::NodeId;
 use synod_transport::store::StoreError;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::controller::{self, Outlook};
 use super::host::GroupHost;
 use crate::base::message::health::DEFAULT_GROUP;
-use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry};
+use crate::services::groups::catalog::{Assignment, Catalog, CatalogEntry, Key};
 use crate::services::groups::info::ReplicaState;
 use crate::services::redundancy::census::{Fate, Voters, worst_condition};
 use crate::services::redundancy::survey::{Survey, Trouble};
@@ -38,11 +38,12 @@ pub(super) async fn keep(host: &GroupHost, record: &SharedRecord) -> Result<Infa
     }
 }
 
-/// Describes a stalled replica of this node. A group that is stalled on all of its nodes doesn't count: no other node could serve it, and a
-/// load balancer would drop the healthy groups too.
+/// Describes a stalled replica of this node, if a node without any stall serves its group. So stalls never
+/// make all nodes unready. A wrong replica doesn't count, because it rebuilds itself.
 async fn own_stall(host: &GroupHost) -> Option<String> {
-    let stalled = Some(host.default.changes.health.get().stalled.split_off(&(DEFAULT_GROUP + 1)))
-        .filter(|it| !it.is_empty())?;
+    let mut stalled = host.default.changes.health.get().stalled.split_off(&(DEFAULT_GROUP + 1));
+    stalled.retain(|id| host.replicas().range(Key::all_of(*id)).any(|it| !it.1.feed.condition().is_wrong()));
+    stalled.first()?;
     let survey = host.surveyor.survey().await.ok();
     let can_apply = |group: &u64| survey.as_ref().is_none_or(|it| it.census.can_apply(*group));
     stalled.into_iter().filter(can_apply).find_map(|group| host.stall_of(group))
@@ -74,9 +75,17 @@ async fn await_restores(host: &GroupHost) {
     let replicas = Vec::from_iter(host.replicas().values().cloned());
     let mut stalled = BTreeSet::new();
     for replica in replicas {
-        if let Err(ReadError::Stalled(_)) = replica.local.handle.read(Consistency::Stale, |_| ()).await {
-            stalled.insert(replica.key.group());
-        }
+        let handle = &replica.local.handle;
+        let mut read = std::pin::pin!(handle.read(Consistency::Stale, |_| ()));
+        let is_stalled = loop {
+            match timeout(host.election_timeout, &mut read).await {
+                Ok(read) => break matches!(read, Err(ReadError::Stalled(_))),
+                // An application that hangs never answers.
+                Err(_) if handle.status().stalled.is_some() => break true,
+                Err(_) => {}
+            }
+        };
+        stalled.extend(is_stalled.then_some(replica.key.group()));
     }
     host.default.changes.health.set_stalled(stalled);
 }
