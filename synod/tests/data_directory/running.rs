@@ -78,6 +78,9 @@ async fn a_leader_that_cannot_send_an_uncommitted_entry_makes_way() {
         let stopped = tokio::time::timeout(Duration::from_secs(120), cluster.node(leader).stopped());
         assert_says(stopped.await.unwrap().unwrap(), "start this node again");
         assert_eq!(cluster.node(followers[0]).call(&command).await.unwrap().0, 2);
+        cluster.restart(leader).await.unwrap();
+        let texts = async || cluster.node(leader).read(Consistency::Linearizable, |it| it.0.len()).await;
+        until_async(async || texts().await == Ok(2)).await;
     }
 }
 

@@ -224,6 +224,15 @@ async fn a_database_of_another_cluster_node_or_group_is_refused() {
             node.stop().await;
             assert_eq!(Content::of(&other), foreign);
         }
+
+        Content::of(&elsewhere.default_database(0)).write(&default);
+        assert!(site.refusal(0).await.contains("away and start the node again"));
+        fs::rename(default, site.path("default"))
+            .and_then(|()| fs::rename(other, site.path("other")))
+            .unwrap();
+        let node = site.start(0).await.unwrap();
+        assert_entries(&node, &[1, 2, 3]).await;
+        node.stop().await;
     }
 }
 
@@ -339,6 +348,11 @@ async fn a_group_cannot_keep_its_database_outside_its_directory() {
     assert_other_fails(&node).await;
     node.stop().await;
     assert_eq!(Content::of(&site.path("shared.db")), Content::default());
+
+    let corrected = site.start(0).await.unwrap();
+    append(&corrected, 1).await;
+    assert_entries(&corrected, &[1]).await;
+    corrected.stop().await;
 }
 
 #[synod_slow::slow]

@@ -1,16 +1,17 @@
-//! Applications that panic or aren't deterministic.
+//! Applications that panic, aren't deterministic or are missing, and a shared log that fails.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
-use synod::Node;
 use synod::groups::GroupSpec;
+use synod::testing::MemoryNetwork;
+use synod::{Node, Start};
 
-use super::{builder, create, eventually};
+use super::{all_grow_to, builder, create, eventually, settled_on};
 use crate::compose::{List, PROTOCOLS, quick};
-use crate::support::{Fragile, POISON, poisoned_entry, simulate};
+use crate::support::{Fragile, Hosts, POISON, assert_says, poisoned_entry, simulate, soon, start_all};
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
@@ -80,4 +81,36 @@ async fn the_replicas_of_a_group_compare_their_states() {
             .contains(&gauges.map(|it| it.rsplit_once(' ').unwrap().1.parse::<u64>().unwrap()).sum::<u64>())
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_was_refused_without_its_kinds_serves_once_it_has_them() {
+    let hosts = Hosts::in_memory(&MemoryNetwork::seeded(0), |_| ());
+    let plain = || hosts.builder(0, List::default());
+    let node = plain().group_kind("list", List::default).start(Start::Bootstrap).await.unwrap();
+    let clients = create(&hosts.remote(1).groups(), 2).await;
+    node.stop().await;
+    assert_says(plain().start(Start::Existing).await.unwrap_err(), "add their kinds");
+    let _node = plain().group_kind("list", List::default).start(Start::Existing).await.unwrap();
+    all_grow_to(&clients, 2).await;
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_node_whose_shared_log_has_failed_serves_after_a_restart() {
+    let hosts = Hosts::on_disk(&MemoryNetwork::new(), |it| {
+        quick(it);
+        it.disk.scrub_interval = Duration::from_millis(20);
+    });
+    let build = |at| hosts.builder(at, List::default()).group_kind("list", List::default);
+    let nodes = start_all(3, &build).await;
+    let clients = create(&nodes[0].groups(), 2).await;
+    settled_on(&nodes[0].groups(), |_| true).await;
+    std::fs::remove_dir_all(hosts.path("2/groups-log")).unwrap();
+    all_grow_to(&clients, 2).await;
+    assert_says(soon(nodes[2].stopped()).await.unwrap(), "the shared log of the groups has failed");
+    let node = soon(build(2).start(Start::Existing)).await.unwrap();
+    eventually(async || node.check_ready().await.is_ok()).await;
+    nodes[1].stop().await;
+    all_grow_to(&clients, 3).await;
 }

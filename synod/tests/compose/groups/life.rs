@@ -189,6 +189,8 @@ async fn a_new_kind_waits_until_all_nodes_have_it() {
     STARTS.store(2, Ordering::Relaxed);
     cluster.restart(2).await.unwrap();
     assert_says(soon(cluster.node(2).stopped()).await.unwrap(), "groups of the kind \"new\"");
+    cluster.restart(2).await.unwrap();
+    super::eventually(async || cluster.node(2).check_ready().await.is_ok()).await;
 }
 
 #[synod_slow::slow]
