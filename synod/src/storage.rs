@@ -45,7 +45,6 @@ pub(crate) use log::Log;
 pub use memory::MemoryStorage;
 use memory::Part;
 pub(crate) use monitor::Monitor;
-pub(crate) use quarantine::MAX_INCIDENTS;
 use scrub::Scrub;
 pub(crate) use snapshots::{Latest, Snapshots};
 use state::StateFiles;

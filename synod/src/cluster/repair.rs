@@ -30,10 +30,10 @@ use crate::replica::introduction::store_verdict;
 use crate::replica::launch::BoundNode;
 use crate::replica::peers::{PEERS, StoredPeers};
 use crate::replica::repair::{Files, Repairable, is_damage};
+use crate::storage::Location;
 use crate::storage::copies::Lineage;
 use crate::storage::directory::{Directory, is_restoring};
 use crate::storage::record::{JOINING, Joining, NodeRecord};
-use crate::storage::{Location, MAX_INCIDENTS};
 
 /// The pause between two attempts to reach the cluster.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -72,10 +72,6 @@ enum Obstacle {
     LeaderChanges,
     #[error("the leader is connected to this node's data directory, so this may be a copy")]
     MayBeCopy,
-    #[error("`damaged` in the data directory holds {0} incidents; delete them")]
-    QuarantineFull(usize),
-    #[error("cannot list `damaged` in the data directory: {0}")]
-    Quarantine(std::io::Error),
 }
 
 impl Repair {
@@ -129,7 +125,7 @@ impl Repair {
             self.damage
         ));
         let source = loop {
-            let attempt = find_source(&router, &self.peers, &self.location, &bound.environment);
+            let attempt = find_source(&router, &self.peers);
             match timeout(ATTEMPT_TIMEOUT, attempt)
                 .await
                 .unwrap_or_else(|_| Err(Obstacle::NoQuorum(Response::InDoubt("no response".to_owned()))))
@@ -189,12 +185,7 @@ impl Repair {
 }
 
 /// Makes one attempt to find a working cluster to repair from.
-async fn find_source(
-    router: &Router,
-    own: &StoredPeers,
-    location: &Location,
-    environment: &Environment,
-) -> Result<Found, Obstacle> {
+async fn find_source(router: &Router, own: &StoredPeers) -> Result<Found, Obstacle> {
     // A linearizable read needs a quorum, even if the application then refuses the query.
     match router.request(Request::Query(Bytes::new())).await {
         Response::Done(_) | Response::Refused(_) => {}
@@ -220,12 +211,7 @@ async fn find_source(
             Response::Unsupported(_) => None,
             response => return Err(Obstacle::NoQuorum(response)),
         };
-    let location = location.clone();
-    match environment.blocking(move || location.incidents()).await {
-        Ok(..MAX_INCIDENTS) => Ok(Found::Source(Source { overview, initial_cluster })),
-        Ok(count) => Err(Obstacle::QuarantineFull(count)),
-        Err(error) => Err(Obstacle::Quarantine(error)),
-    }
+    Ok(Found::Source(Source { overview, initial_cluster }))
 }
 
 /// The address of a running node with one of these ids. If there is one, this directory is a copy: files that were copied from a running node can

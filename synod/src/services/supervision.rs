@@ -22,6 +22,7 @@ use crate::replica::launch::StartedReplica;
 use crate::replica::upkeep::compaction::LocalReplica;
 use crate::services::groups::catalog::Key;
 use crate::storage::Location;
+use crate::storage::outvoted::Differences;
 use crate::storage::record::SharedRecord;
 use siblings::{Siblings, Voters};
 
@@ -113,7 +114,7 @@ impl Supervised {
         let (condition, digests) = (&self.condition, self.condition.digests());
         while needs_attention(&self.replica.handle, condition) {
             if condition.is_wrong() {
-                self.rebuild().await;
+                self.rebuild(Differences::new()).await;
             } else if let Some(own) = digests.take_new() {
                 self.compare(&own).await;
             } else if !(condition.is_suspect() && self.ask_for_comparison().await) {

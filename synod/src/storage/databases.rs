@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use synod_service::internal::WrongState;
 use synod_transport::service::Frozen;
 use synod_transport::store::snapshot::crc32c;
 use synod_wal::private;
@@ -165,6 +166,34 @@ impl Databases {
         self.set_aside(&key.map_or(DEFAULT.to_owned(), name), incident)
     }
 
+    /// Returns the new incident in `data`. A full quarantine takes no second state of a replica.
+    pub(super) fn keep_wrong(
+        &self,
+        data: &Path,
+        key: Option<Key>,
+        state: WrongState,
+    ) -> io::Result<Option<PathBuf>> {
+        let name = key.map_or(DEFAULT.to_owned(), name);
+        let path = match state {
+            WrongState::Frozen(_) => Path::new(&name).with_extension("state"),
+            WrongState::Closed(_) => Path::new(ROOT).join(&name),
+        };
+        if quarantine::is_full_with(data, &path)? {
+            if let (WrongState::Closed(files), true) = (state, data.join(&path).exists()) {
+                erase_only(&data.join(path), files)?;
+            }
+            return Ok(None);
+        }
+        let incident = quarantine::link(data, &[])?;
+        let kept = match state {
+            WrongState::Frozen(state) => write_copy(&incident.join(path), state),
+            WrongState::Closed(_) => self.set_aside(&name, &incident),
+        };
+        // Only empty directories can be removed this way. The error that matters is the first one.
+        kept.inspect_err(|_| drop([&incident.join(ROOT), &incident].map(fs::remove_dir)))?;
+        Ok(Some(incident))
+    }
+
     /// Moves the directories of all other groups into an incident of the quarantine.
     pub(super) fn set_groups_aside(&self, incident: &Path) -> io::Result<()> {
         self.find_groups()?;
@@ -265,10 +294,9 @@ impl Write for Checksummed {
 }
 
 /// Writes a frozen state into an incident of the quarantine. Leaves no file if that fails.
-pub(super) fn write_copy(key: Option<Key>, state: Frozen, incident: &Path) -> io::Result<()> {
-    let path = incident.join(key.map_or(DEFAULT.to_owned(), name)).with_extension("state");
-    let file = private::open_options().write(true).create_new(true).open(&path)?;
-    write_durably(file, state).map(drop).or_else(|error| fs::remove_file(&path).and(Err(error)))
+fn write_copy(path: &Path, state: Frozen) -> io::Result<()> {
+    let file = private::open_options().write(true).create_new(true).open(path)?;
+    write_durably(file, state).map(drop).or_else(|error| fs::remove_file(path).and(Err(error)))
 }
 
 /// Returns the CRC-32C of the state.

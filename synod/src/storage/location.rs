@@ -4,11 +4,11 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use synod_transport::service::Frozen;
+use synod_service::internal::WrongState;
 use synod_transport::store::StateStore;
 use synod_wal::Damage;
 
-use super::databases::{self, Databases};
+use super::databases::Databases;
 use super::memory::MemoryStorage;
 use super::quarantine;
 use super::state::StateFiles;
@@ -74,21 +74,17 @@ impl Location {
         self.databases()?.set_one_aside(None, &incident).map(|()| incident)
     }
 
-    /// Keeps the wrong state of a replica in the quarantine: this frozen one, or else its database. `key` is `None` for the default group.
-    ///
-    /// A database is the user's file, so it must be kept. A frozen state is only a copy, whose loss mustn't prevent a rebuild.
-    pub(crate) fn keep_state(&self, key: Option<Key>, state: Option<Frozen>) -> io::Result<()> {
-        let databases = self.databases()?;
+    /// Keeps the wrong state of a replica in the quarantine. `key` is `None` for the default group.
+    pub(crate) fn keep_state(&self, key: Option<Key>, state: WrongState) -> io::Result<()> {
+        let (databases, is_copy) = (self.databases()?, matches!(state, WrongState::Frozen(_)));
         let Self::Directory(directory) = self else {
-            return if state.is_none() { databases.set_one_aside(key, "memory".as_ref()) } else { Ok(()) };
+            return if is_copy { Ok(()) } else { databases.set_one_aside(key, "memory".as_ref()) };
         };
-        let is_copy = state.is_some();
-        let kept = quarantine::with_incident(directory, |incident| match state {
-            Some(state) => databases::write_copy(key, state, incident),
-            None => databases.set_one_aside(key, incident),
-        });
-        match kept {
-            Ok(incident) => tracing::warn!("the wrong state is kept in {}", incident.display()),
+        match databases.keep_wrong(directory, key, state) {
+            Ok(Some(incident)) => tracing::warn!("the wrong state is kept in {}", incident.display()),
+            Ok(None) => {
+                tracing::warn!("the wrong state isn't kept: `damaged` is full, and has an earlier one")
+            }
             Err(error) if is_copy => tracing::error!(%error, "cannot keep a copy of the wrong state"),
             Err(error) => return Err(error),
         }

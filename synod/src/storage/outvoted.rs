@@ -1,6 +1,6 @@
 //! Remembers the replicas whose state differs from that of the majority, so that a restart doesn't let them serve again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use synod_service::internal::Feed;
 use synod_transport::ids::LogIndex;
@@ -8,8 +8,14 @@ use synod_transport::store::StoreError;
 
 use super::record::NodeRecord;
 
-/// The name of the record.
+/// The names of the records.
 const OUTVOTED: &str = "outvoted";
+const REBUILT: &str = "rebuilt";
+/// Deleted replicas leave their differences behind. Beyond this limit, the oldest groups are dropped.
+const MAX_REBUILT: usize = 65_536;
+
+/// The key of a replica and a table in which it differed. The empty name stands for a state without tables.
+pub(crate) type Differences = BTreeSet<(u64, String)>;
 
 /// The last entry that each such replica has applied, by the replica's key. The default group's key is zero.
 #[derive(Clone, Default)]
@@ -35,6 +41,18 @@ impl Outvoted {
             feed.condition().outvote(verdict("before this node restarted"));
         }
     }
+}
+
+/// The differences for which replicas were rebuilt.
+pub(crate) fn rebuilt(record: &NodeRecord) -> Result<Differences, StoreError> {
+    Ok(record.identity.get(REBUILT)?.unwrap_or_default())
+}
+
+pub(crate) fn add_rebuilt(record: &mut NodeRecord, new: &Differences) -> Result<(), StoreError> {
+    let mut all = rebuilt(record)?;
+    let of_groups = all.split_off(&(1, String::new()));
+    all.extend(of_groups.into_iter().rev().take(MAX_REBUILT).chain(new.iter().cloned()));
+    record.set(REBUILT, Some(&all).filter(|it| !it.is_empty()))
 }
 
 /// The cause of the stall.

@@ -1,5 +1,5 @@
 //! Where damaged files go: `damaged/1`, `damaged/2`, … in the data directory. Each has the layout of a data directory. Only an operator
-//! removes them.
+//! removes them. Whatever may be the last copy of some data is always kept, and nothing waits for room.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -10,8 +10,8 @@ use synod_wal::Damage;
 use crate::base::os;
 
 const QUARANTINE: &str = "damaged";
-/// The most incidents that the quarantine holds. A disk that damages files so often should be replaced.
-pub(crate) const MAX_INCIDENTS: usize = 16;
+/// With this many incidents, the quarantine takes no more files whose content the node has elsewhere.
+const MAX_INCIDENTS: usize = 16;
 
 /// The numbers of the incidents whose files are still there.
 pub(super) fn incidents(directory: &Path) -> io::Result<Vec<u64>> {
@@ -32,7 +32,12 @@ pub(super) fn files(directory: &Path, is_ours: impl Fn(&str) -> bool) -> io::Res
 
 /// Quarantines a file that a running node is about to replace. A failure is only logged, because the node has the content in memory.
 pub(super) fn keep(directory: &Path, damage: &Damage) {
-    keep_together(directory, vec![damage.file.clone()]);
+    match incidents(directory) {
+        Ok(all) if all.len() >= MAX_INCIDENTS => {
+            tracing::warn!("{} isn't kept, because `{QUARANTINE}` is full", damage.file.display());
+        }
+        _ => keep_together(directory, vec![damage.file.clone()]),
+    }
 }
 
 /// Keeps those of the files that exist, in one incident. A failure is only logged.
@@ -43,62 +48,33 @@ pub(super) fn keep_together(directory: &Path, mut files: Vec<PathBuf>) {
         0 => first.display().to_string(),
         more => format!("{} (with {more} more)", first.display()),
     };
-    let attempt = || match incidents(directory)?.len() {
-        // Leave half of the incidents free: one fault can damage thousands of snapshots, and a repair at the start needs its own incident.
-        count if count >= MAX_INCIDENTS / 2 && first.starts_with(directory.join("groups-snapshots")) => {
-            Err(io::Error::other(format!("`{QUARANTINE}` has no more room for snapshots of groups")))
-        }
-        _ => link(directory, &files),
-    };
-    match despite_collisions(attempt) {
+    match link(directory, &files) {
         Ok(incident) => tracing::warn!("{names} is kept in {}", incident.display()),
         Err(error) => tracing::error!(%error, "cannot keep a copy of {names}"),
     }
 }
 
-/// Lets `fill` put something into a new incident, and returns that. Half of the incidents stay free for repairs at the start.
-pub(super) fn with_incident(
-    directory: &Path,
-    fill: impl FnOnce(&Path) -> io::Result<()>,
-) -> io::Result<PathBuf> {
-    let count = incidents(directory)?.len();
-    if count >= MAX_INCIDENTS / 2 {
-        let root = directory.join(QUARANTINE);
-        return Err(io::Error::other(format!("{} holds {count} incidents; delete them", root.display())));
-    }
-    let incident = despite_collisions(|| link(directory, &[]))?;
-    if let Err(error) = fill(&incident) {
-        // Only an empty incident can be removed this way. The error that matters is the first one.
-        drop(fs::remove_dir(&incident));
-        return Err(error);
-    }
-    Ok(incident)
-}
-
-/// Repeats an attempt while another thread takes the same number for its incident.
-fn despite_collisions(attempt: impl Fn() -> io::Result<PathBuf>) -> io::Result<PathBuf> {
-    let is_collision =
-        |it: &io::Result<_>| it.as_ref().is_err_and(|it| it.kind() == ErrorKind::AlreadyExists);
-    (1..MAX_INCIDENTS).map(|_| attempt()).find(|it| !is_collision(it)).unwrap_or_else(attempt)
+/// Whether the quarantine is full, and one of its incidents already has this relative path.
+pub(super) fn is_full_with(directory: &Path, path: &Path) -> io::Result<bool> {
+    let (root, all) = (directory.join(QUARANTINE), incidents(directory)?);
+    Ok(all.len() >= MAX_INCIDENTS && all.iter().any(|it| root.join(it.to_string()).join(path).exists()))
 }
 
 /// Durably hard-links or copies files of the data directory into a new incident, and returns the incident's directory.
 pub(super) fn link(directory: &Path, files: &[PathBuf]) -> io::Result<PathBuf> {
-    let (root, earlier) = (directory.join(QUARANTINE), incidents(directory)?);
-    if earlier.len() >= MAX_INCIDENTS {
-        return Err(io::Error::other(format!("{} is full; delete what is in it", root.display())));
-    }
-    let incident = root.join(earlier.into_iter().max().unwrap_or(0).saturating_add(1).to_string());
+    let (root, last) = (directory.join(QUARANTINE), incidents(directory)?.into_iter().max().unwrap_or(0));
     create(&root)?;
-    // This fails if the directory exists, so the removal below can't delete the files of another incident.
-    os::create_private_dir(&incident)?;
-    sync_parent(&incident)?;
-    if let Err(error) = fill(&incident, directory, files) {
-        // The originals are still in place, and a part of a copy would only fill the disk.
-        fs::remove_dir_all(&incident)?;
-        return Err(error);
+    for incident in (last..u64::MAX).map(|before| root.join((before + 1).to_string())) {
+        match os::create_private_dir(&incident) {
+            // Another thread has taken this number.
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => continue,
+            created => created.and_then(|()| sync_parent(&incident))?,
+        }
+        // After a failure, the originals are still in place, and a part of a copy would only fill the disk.
+        fill(&incident, directory, files).or_else(|error| fs::remove_dir_all(&incident).and(Err(error)))?;
+        return Ok(incident);
     }
-    Ok(incident)
+    Err(ErrorKind::AlreadyExists.into())
 }
 
 fn fill(incident: &Path, directory: &Path, files: &[PathBuf]) -> io::Result<()> {
@@ -151,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn snapshots_of_groups_are_kept_at_once_and_leave_room_for_a_repair() {
+    fn replaceable_files_are_kept_at_once_until_the_quarantine_is_full() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("groups-snapshots/1.snapshot");
         fs::create_dir(file.parent().unwrap()).and_then(|()| fs::write(&file, "data")).unwrap();
@@ -160,7 +136,7 @@ mod tests {
         std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(keep))));
         assert_eq!(incidents(directory.path()).unwrap().len(), 4);
         (0..MAX_INCIDENTS).for_each(|_| keep());
-        assert_eq!(incidents(directory.path()).unwrap().len(), MAX_INCIDENTS / 2);
+        assert_eq!(incidents(directory.path()).unwrap().len(), MAX_INCIDENTS);
     }
 
     #[test]

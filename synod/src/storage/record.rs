@@ -12,10 +12,11 @@
 //! | `legacy` | which release has applied the commands of earlier clients, because releases differ in how they read a one-way `rename` |
 //! | `outvoted` | the wrong replicas that haven't been rebuilt yet |
 //! | `sources` | the replicas whose state is from a snapshot that no comparison has confirmed yet |
+//! | `rebuilt` | the differences for which replicas were rebuilt |
 //! | `address`, `names`, `peers`, `versions` | the node's last address, and the members' host names, addresses and programs |
 //! | `restoration`, `rivals`, `superseded` | where this cluster was restored or recovered, and which cluster has stopped this node |
 //!
-//! The node learns the records in the last two rows again, so it treats a damaged one as missing.
+//! The node learns the records in the last three rows again, so it treats a damaged one as missing.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -14,7 +14,8 @@ use super::scrub::Scrub;
 use crate::storage::identity::VERSION;
 
 /// Records that a node learns again from its peers. If one is damaged, it counts as missing.
-const HINTS: [&str; 7] = ["address", "names", "peers", "restoration", "rivals", "superseded", "versions"];
+const HINTS: [&str; 8] =
+    ["address", "names", "peers", "rebuilt", "restoration", "rivals", "superseded", "versions"];
 
 /// What a node creates in its data directory: see [`directory`](super::directory).
 const ENTRIES: [&str; 7] =

@@ -1,5 +1,6 @@
 //! A replica whose state differs from that of the majority. Checksums are computed on threads, so time isn't paused.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -9,10 +10,11 @@ use serde::{Deserialize, Serialize};
 use synod::groups::GroupSpec;
 use synod::service::{Frozen, StoreError};
 use synod::testing::MemoryNetwork;
-use synod::{App, Client, Node, NodeBuilder, Protocol, Replica, State};
+use synod::{App, Client, Consistency, Node, NodeBuilder, Protocol, Replica, Start, State};
 use synod_kit::Wait;
 
 use super::{PROTOCOLS, quick};
+use crate::log::Log;
 use crate::support::{Hosts, start_all};
 
 /// Adds numbers, and `error` to each of them.
@@ -32,7 +34,9 @@ impl App for Sum {
         self.sum
     }
 
-    fn query(&self, _: u64) -> Option<u64> {
+    /// Also adds to the error, because a restored state no longer shares that with the test.
+    fn query(&self, error: u64) -> Option<u64> {
+        self.error.fetch_add(error, Relaxed);
         Some(self.sum)
     }
 }
@@ -74,6 +78,13 @@ impl Sums {
     async fn restart(&mut self, at: usize) {
         self.nodes[at].stop().await;
         self.nodes[at] = self.builder(at).start(self.hosts.entry(at)).await.unwrap();
+    }
+
+    async fn replace(&mut self, at: usize, seed: usize) {
+        self.nodes[at].stop().await;
+        std::fs::remove_dir_all(self.hosts.path(at)).unwrap();
+        self.nodes[at] =
+            self.builder(at).start(Start::join(&self.hosts.addresses[seed..=seed])).await.unwrap();
     }
 
     /// The leader's host, and those of the followers.
@@ -207,6 +218,11 @@ async fn a_leader_and_a_copy_of_its_state_outvote_nobody() {
             node.admin().transfer(Some(node.identity().id.get())).await.unwrap();
             sums.await_comparisons(right, 6).await;
             assert_eq!((sums.incidents(), node.client().query(&0).await), (0, Ok(1)));
+            // The operator trusts this leader, and replaces the others.
+            sums.replace(copy, right).await;
+            sums.await_sum(copy, 1).await;
+            sums.replace(wrong, right).await;
+            sums.await_sum(wrong, 1).await;
         }
         sums.stop().await;
     }
@@ -248,6 +264,108 @@ async fn an_idle_group_that_differs_during_an_upgrade_is_rebuilt_after_it() {
     sums.await_sum(wrong, 1).await;
     other.stop().await;
     sums.stop().await;
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_difference_that_returns_is_only_reported_until_the_node_is_replaced() {
+    for group in all_groups() {
+        let ((log, _guard), mut sums) = (Log::capture(), Sums::start(group, OFTEN).await);
+        let [leader, wrong, _] = sums.roles().await;
+        sums.miscount(wrong).await;
+        Wait::DEFAULT.until_async(async || log.count("was rebuilt from the leader's") == 1).await;
+        sums.restart(wrong).await;
+        sums.await_sum(wrong, 1).await;
+        sums.client(wrong).await.query_stale(&1000).await.unwrap();
+        sums.client(leader).await.call(&1).await.unwrap();
+        Wait::DEFAULT.until_async(async || log.count("replace this node") > 0 || sums.incidents() > 1).await;
+        assert_eq!(sums.incidents(), 1);
+        sums.await_sum(wrong, 1002).await;
+
+        sums.replace(wrong, leader).await;
+        sums.await_sum(wrong, 2).await;
+        sums.stop().await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn an_outvoted_replica_serves_again_although_the_others_have_diverged_since() {
+    let sums = Sums::start((Protocol::Raft, None), Duration::from_secs(3600)).await;
+    let [leader, wrong, other] = sums.roles().await;
+    sums.miscount(wrong).await;
+    sums.await_sum(other, 1).await;
+    sums.errors[other].store(500, Relaxed);
+    let handle = sums.nodes[leader].handle();
+    let check = handle.read(Consistency::Stale, Replica::check).await.unwrap();
+    let command = Replica::<Sum>::plain(&1).unwrap();
+    tokio::try_join!(handle.propose(check), handle.propose(command)).unwrap();
+    Wait::DEFAULT.until_async(async || incidents(&sums.hosts, wrong) == 1).await;
+    sums.await_sum(wrong, 2).await;
+    sums.await_sum(other, 502).await;
+    sums.stop().await;
+}
+
+/// A map that is serialized as a list of pairs, in any order.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(from = "Vec<(u64, u64)>", into = "Vec<(u64, u64)>")]
+struct Pairs {
+    map: HashMap<u64, u64>,
+    factor: u64,
+}
+
+impl From<Vec<(u64, u64)>> for Pairs {
+    fn from(pairs: Vec<(u64, u64)>) -> Self {
+        Self { map: HashMap::from_iter(pairs), factor: 1 }
+    }
+}
+
+impl From<Pairs> for Vec<(u64, u64)> {
+    fn from(pairs: Pairs) -> Self {
+        Self::from_iter(pairs.map)
+    }
+}
+
+impl App for Pairs {
+    type Command = (u64, u64);
+    type Reply = ();
+
+    fn apply(&mut self, (key, value): (u64, u64), _index: u64) {
+        self.map.insert(key, value * self.factor);
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_map_that_is_written_as_a_list_is_rebuilt_only_if_its_content_differs() {
+    for protocol in PROTOCOLS {
+        let hosts = Hosts::on_disk(&MemoryNetwork::new(), move |it| {
+            quick(it);
+            (it.protocol, it.compare_every) = (protocol, OFTEN);
+        });
+        let nodes =
+            start_all(3, &|at| hosts.builder(at, Pairs { map: HashMap::new(), factor: [1, 1, 2][at] })).await;
+        for key in 0..2 {
+            nodes[0].call(&(key, 0)).await.unwrap();
+        }
+        let end = nodes[0].status().applied + 10;
+        let keep_reading = async || {
+            for node in &nodes {
+                node.read(Consistency::Stale, |_| ()).await.unwrap();
+            }
+            nodes[0].status().applied >= end
+        };
+        Wait::DEFAULT.until_async(keep_reading).await;
+        assert_eq!([0, 1, 2].map(|at| incidents(&hosts, at)), [0; 3]);
+
+        // With so many entries, no two replicas have the same order.
+        for key in 2..=20 {
+            nodes[0].call(&(key, key / 20)).await.unwrap();
+        }
+        let last = async || nodes[2].read(Consistency::Stale, |it| it.map.get(&20).copied()).await;
+        Wait::DEFAULT.until_async(async || last().await == Ok(Some(1))).await;
+        assert_eq!([0, 1, 2].map(|at| incidents(&hosts, at)), [0, 0, 1]);
+    }
 }
 
 /// Equal states, of which one writes another snapshot.

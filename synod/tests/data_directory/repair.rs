@@ -183,6 +183,9 @@ async fn a_damaged_copy_of_a_running_node_is_refused_and_replaces_nobody() {
         );
         assert_eq!(hosts.nodes[at].members(), before);
     }
+    fs::remove_dir_all(hosts.site.path(3)).unwrap();
+    hosts.nodes.push(hosts.site.start(3, hosts.site.entry(3)).await);
+    hosts.assert_current(3).await;
 }
 
 #[tokio::test]
@@ -204,17 +207,15 @@ async fn two_of_five_heal_at_once_even_at_new_addresses() {
 
 #[synod_slow::slow]
 #[tokio::test]
-async fn a_repair_waits_for_room_in_the_quarantine_and_brings_back_no_removed_node() {
+async fn a_repair_ignores_a_full_quarantine_and_brings_back_no_removed_node() {
     let mut hosts = Replicas::start(3, Protocol::Raft, short_log).await;
     prepare(&mut hosts, 0).await;
     inflict(&hosts.site.path(0), SNAPSHOT);
     let incident = |number: u32| hosts.site.path(0).join(format!("damaged/{number}"));
     (1..=16).for_each(|number| fs::create_dir_all(incident(number)).unwrap());
-    let mut start = Box::pin(hosts.builder(0).start(Start::Existing));
-    assert!(timeout(WAIT, &mut start).await.is_err());
-    fs::remove_dir(incident(1)).unwrap();
+    let start = hosts.builder(0).start(Start::Existing);
     let (healed, kept) = (soon(start).await.unwrap(), incident(17).join("snapshot/snapshot"));
-    assert!(kept.exists());
+    assert!(kept.exists() && incident(1).exists());
     hosts.nodes[0] = healed;
     hosts.settle().await;
 
@@ -222,6 +223,25 @@ async fn a_repair_waits_for_room_in_the_quarantine_and_brings_back_no_removed_no
     soon(hosts.nodes[0].admin().remove(hosts.nodes[1].identity().id.get())).await.unwrap();
     inflict(&hosts.site.path(1), SNAPSHOT);
     assert_says(soon(hosts.builder(1).start(Start::Existing)).await.unwrap_err(), "snapshot/snapshot");
+    fs::remove_dir_all(hosts.site.path(1)).unwrap();
+    hosts.nodes[1] = hosts.site.start(1, hosts.site.entry(1)).await;
+    hosts.assert_current(1).await;
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn the_only_voter_is_restored_from_a_backup_after_damage() {
+    let mut hosts = Replicas::start(1, Protocol::Raft, short_log).await;
+    hosts.write(0, 1, 1000).await;
+    hosts.nodes[0].handle().snapshot().await.unwrap();
+    hosts.nodes[0].admin().backup(hosts.site.path("backup")).await.unwrap();
+    hosts.nodes[0].stop().await;
+    inflict(&hosts.site.path(0), SNAPSHOT);
+    assert_says(soon(hosts.builder(0).start(Start::Existing)).await.unwrap_err(), "snapshot/snapshot");
+    fs::rename(hosts.site.path(0), hosts.site.path("away")).unwrap();
+    hosts.builder(0).restore(hosts.site.path("backup")).await.unwrap();
+    hosts.restart(0).await;
+    hosts.assert_current(0).await;
 }
 
 #[synod_slow::slow]

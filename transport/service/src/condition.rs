@@ -13,8 +13,16 @@ use synod_transport::service::Frozen;
 
 use crate::digest::Digests;
 
-/// Keeps a wrong state for the operator: a frozen one, or without that the directory of a database that was closed.
-pub type Keeper = Box<dyn FnMut(Option<Frozen>) -> io::Result<()> + Send>;
+/// Keeps a wrong state for the operator.
+pub type Keeper = Box<dyn FnMut(WrongState) -> io::Result<()> + Send>;
+
+/// A state that a snapshot from another replica is about to replace. That snapshot is already durable.
+pub enum WrongState {
+    /// A copy of the state.
+    Frozen(Frozen),
+    /// A database with these files, which must leave the replica's directory.
+    Closed(&'static [&'static str]),
+}
 
 /// What is known about one replica's state. Clones refer to the same.
 #[derive(Clone, Default)]

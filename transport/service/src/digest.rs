@@ -9,10 +9,10 @@
 mod fingerprint;
 mod survey;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-pub use fingerprint::{Fingerprint, FrozenFingerprint};
+pub use fingerprint::{DumpHasher, Fingerprint, FrozenFingerprint};
 pub(crate) use fingerprint::{MAX_LAYOUTS, survey};
 use serde::{Deserialize, Serialize};
 pub(crate) use survey::{Extent, Survey};
@@ -47,6 +47,28 @@ impl Digest {
         let is_comparable = (self.index, self.version) == (other.index, other.version)
             && !self.state.has_other_types_than(&other.state);
         is_comparable.then_some(self.state.checksum == other.state.checksum)
+    }
+
+    /// Like [`matches`](Self::matches), but the order of a list is no difference.
+    pub fn matches_content(&self, other: &Self) -> Option<bool> {
+        let is_reordered = self.state.unordered.is_some() && self.state.unordered == other.state.unordered;
+        self.matches(other).map(|is_equal| is_equal || is_reordered)
+    }
+
+    /// The tables in which the states are known to differ.
+    pub fn differing_tables(&self, other: &Self) -> BTreeSet<String> {
+        let (own, others) = (&self.state.tables, &other.state.tables);
+        let is_known = self.matches(other).is_some() && !own.is_empty() && !others.is_empty();
+        own.keys()
+            .chain(others.keys())
+            .filter(|it| is_known && own.get(*it) != others.get(*it))
+            .cloned()
+            .collect()
+    }
+
+    /// Whether the database has failed its own integrity check.
+    pub fn is_faulty(&self) -> bool {
+        self.state.is_faulty
     }
 }
 

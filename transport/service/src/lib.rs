@@ -59,10 +59,10 @@ pub mod internal {
     pub use crate::cluster::Backoff;
     pub use crate::codec::{Legacy, stream_own};
     pub use crate::compat::{DISK_FULL, read_refusal};
-    pub use crate::condition::{Condition, Keeper};
+    pub use crate::condition::{Condition, Keeper, WrongState};
     pub use crate::connection::ClientSession;
     pub use crate::context::refused_after_rollback;
-    pub use crate::digest::{Digest, Digests, Fingerprint, FrozenFingerprint};
+    pub use crate::digest::{Digest, Digests, DumpHasher, Fingerprint, FrozenFingerprint};
     pub use crate::extension::Extension;
     pub use crate::feed::Feed;
     pub use crate::guard::{guarded_request, is_unmet, take_fence};

@@ -287,7 +287,7 @@ pub(crate) fn nanos(time: Duration) -> u64 {
 fn digest(from: &mut Fields<'_>, layouts: usize) -> Result<Digest, WireError> {
     let (index, checksum) = (from.u64()?, from.u32()?);
     let layouts = (0..layouts).map(|_| Ok((from.u32()?, from.u32()?))).collect::<Result<_, WireError>>()?;
-    let state = Fingerprint { checksum, layouts };
+    let state = Fingerprint { checksum, layouts, ..Fingerprint::default() };
     if index & HAS_VERSION == 0 {
         return Ok(Digest { index, version: None, state });
     }

@@ -151,7 +151,7 @@ impl<T: Clone + Serialize + DeserializeOwned + Send + 'static> State for T {
         Ok(frozen(format.mark(), freeze(self, draft, move |draft| Ok((&[][..], checked(draft, format)?)))))
     }
 
-    /// The order of maps and sets doesn't change the fingerprint.
+    /// The order of maps and sets doesn't change the fingerprint. That of a list causes no rebuild.
     fn is_canonical(&self) -> bool {
         true
     }

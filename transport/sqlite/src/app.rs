@@ -9,9 +9,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use synod_service::internal::{
-    Attempt, Condition, Extent, Fingerprint, FrozenFingerprint, Interrupt, Settings,
-};
+use synod_service::internal::{Attempt, Condition, Extent, FrozenFingerprint, Interrupt, Settings};
 use synod_service::{App, ApplyError, Frozen, Note, Queries, State, StoreError};
 
 use crate::database::Database;
@@ -331,9 +329,7 @@ impl<A: SqlApp> State for Sqlite<A> {
 
     fn freeze_fingerprint(&self) -> Result<FrozenFingerprint, StoreError> {
         let frozen = self.database().and_then(Database::freeze).map_err(Error::into_store_error)?;
-        Ok(Box::new(move || {
-            Ok(Fingerprint::of_bytes(Box::new(move |out| frozen.write_for_comparison(out)))?)
-        }))
+        Ok(Box::new(move || Ok(frozen.fingerprint()?)))
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {

@@ -46,7 +46,7 @@ impl Witness {
     pub(crate) fn note(&self, error: &Error) {
         if let Some(condition) = error.is_damage().then(|| self.0.upgrade()).flatten() {
             condition.report_damage(format!(
-                "its database is damaged ({error}); it is rebuilt from the leader's state. If no other replica is left, stop this node, move the \
+                "its database is damaged ({error}); it is rebuilt from the leader's state. If that fails, stop this node, move the \
                  database's directory away, and start it again"
             ));
         }

@@ -3,13 +3,11 @@
 use std::io::{self, Write};
 
 use rusqlite::Connection;
+use synod_service::internal::{DumpHasher, Fingerprint};
 
 use crate::damage::Witness;
 use crate::error::Error;
 use crate::snapshot;
-
-/// What makes the checksum of a faulty database differ from that of a sound one.
-const FAULTY: &[u8] = b"faulty";
 
 /// A connection that keeps seeing one commit.
 pub(crate) struct FrozenDatabase {
@@ -25,19 +23,22 @@ impl FrozenDatabase {
         })
     }
 
-    /// Writes the same bytes if the database is sound. That includes its indexes and free pages, which a snapshot doesn't read.
+    /// Hashes the same bytes, and checks the indexes and free pages, which a snapshot doesn't read.
     ///
     /// A finding of `quick_check` only changes the checksum, so that the majority decides. A false alarm is the same on all replicas.
-    pub(crate) fn write_for_comparison(&self, out: &mut dyn Write) -> io::Result<()> {
+    pub(crate) fn fingerprint(&self) -> io::Result<Fingerprint> {
+        let mut hasher = DumpHasher::default();
+        let dumped = snapshot::write_tables(&self.connection, &mut hasher, |out, table| {
+            out.flush().map(|()| out.get_mut().end_table(table))
+        });
         let check = || self.connection.query_row("PRAGMA quick_check(1)", [], |row| row.get::<_, String>(0));
-        let verdict = match self.write(out) {
-            Ok(()) => check().map_err(Error::from).inspect_err(|error| self.witness.note(error)),
+        let verdict = match dumped {
+            Ok(()) => check().map_err(Error::from),
             Err(error) => Err(cause(&error).cloned().ok_or(error)?),
         };
-        match verdict {
-            Ok(verdict) if verdict == "ok" => Ok(()),
+        match verdict.inspect_err(|error| self.witness.note(error)) {
             Err(error) if error.is_local() => Err(io::Error::other(error)),
-            Ok(_) | Err(_) => out.write_all(FAULTY),
+            verdict => Ok(hasher.finish(!verdict.is_ok_and(|it| it == "ok"))),
         }
     }
 }

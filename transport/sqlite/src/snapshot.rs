@@ -42,6 +42,15 @@ const SEQUENCES: &str = "sqlite_sequence";
 
 /// Writes the dump. An error of `out` keeps its `ErrorKind`, by which a node recognises a full disk.
 pub(crate) fn write(connection: &Connection, out: &mut dyn Write) -> io::Result<()> {
+    write_tables(connection, out, |_, _| Ok(()))
+}
+
+/// Like [`write()`], and calls `end_table` after each table. The rest counts as `sqlite_schema`.
+pub(crate) fn write_tables<W: Write>(
+    connection: &Connection,
+    out: W,
+    end_table: fn(&mut BufWriter<W>, &str) -> io::Result<()>,
+) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
     let tables = Table::list(connection).map_err(failed)?;
     let is_new = tables.iter().any(|it| it.is_virtual) || settings::exist(connection).map_err(failed)?;
@@ -53,12 +62,15 @@ pub(crate) fn write(connection: &Connection, out: &mut dyn Write) -> io::Result<
         if !table.is_virtual {
             write_rows(connection, &table.name, &mut out)?;
         }
+        end_table(&mut out, &table.name)?;
     }
     write_rows(connection, SEQUENCES, &mut out)?;
+    end_table(&mut out, SEQUENCES)?;
     let others = "SELECT sql FROM sqlite_schema WHERE type != 'table' AND sql IS NOT NULL ORDER BY rowid";
     for definition in strings(connection, others).map_err(failed)? {
         write_bytes(&mut out, DEFINITION, definition.as_bytes())?;
     }
+    end_table(&mut out, "sqlite_schema")?;
     out.write_all(&[END])?;
     out.flush()
 }

@@ -10,6 +10,8 @@ mod errors;
 mod files;
 mod groups;
 mod limits;
+#[path = "../../../xtask/kit/nodes/log.rs"]
+mod log;
 mod migrations;
 mod modules;
 #[path = "../../../xtask/kit/nodes/mod.rs"]

@@ -3,6 +3,7 @@
 //! Each replica asks the voters for their checksums after the same entry, and judges only itself. It is wrong if a majority agrees on another
 //! checksum. Those replicas go on, so this never stalls a quorum, even if the application isn't deterministic.
 //! A replica and the [unconfirmed copies](crate::storage::sources) of its state are one witness, and one witness never outvotes another.
+//! A difference that returns after a rebuild comes from the program, so it is only reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::base::message::ReplicaRequest;
 use crate::base::quorum::is_majority;
 use crate::base::retry::Retry;
 use crate::net::rpc::{Request, Response, Rpc as _};
-use crate::storage::outvoted::verdict;
+use crate::storage::outvoted::{Differences, rebuilt, verdict};
 use crate::storage::sources::{Seat, Source};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -42,11 +43,51 @@ pub(super) enum Support {
 }
 
 impl Supervised {
-    /// Returns once this checksum is judged, no verdict is possible, or there is something newer to do.
+    /// Returns once this checksum is dealt with, no verdict is possible, or there is something newer to do.
     pub(super) async fn compare(&self, own: &Digest) {
-        let (node, digests, index) = (&self.supervisor.node, self.condition.digests(), own.index());
-        // The answer is `None` if the replica's release can't give any.
         let mut answers = BTreeMap::from([(self.siblings.own, Some(own.clone()))]);
+        match self.decide(own, &mut answers).await {
+            Finding::Right => {}
+            Finding::Wrong(majority) => self.correct(own, &majority).await,
+            Finding::Open => {
+                let place =
+                    place(&answers.values().flatten().flat_map(|it| own.differing_tables(it)).collect());
+                if !place.is_empty() {
+                    tracing::error!(
+                        "the replicas of group {} differ{place}, and no majority decides",
+                        self.group()
+                    );
+                }
+            }
+        }
+    }
+
+    /// Rebuilds this replica, unless it was rebuilt for the same difference before.
+    async fn correct(&self, own: &Digest, majority: &Digest) {
+        let (mut tables, index) = (own.differing_tables(majority), own.index());
+        let (place, group, key) = (place(&tables), self.group(), self.key.map_or(0, |key| key.0));
+        tables.extend(tables.is_empty().then(String::new));
+        let mut cause = Differences::from_iter(tables.into_iter().map(|table| (key, table)));
+        match self.supervisor.record.with(|it| rebuilt(it)).await {
+            // A rebuild helps against damage every time.
+            _ if own.is_faulty() && !majority.is_faulty() => cause.clear(),
+            Ok(earlier) if cause.is_subset(&earlier) => {
+                tracing::error!(
+                    "this replica of group {group} differs from the majority{place} again, and isn't rebuilt \
+                     twice for that; make the application deterministic, and then replace this node"
+                );
+                return self.condition.digests().report(index);
+            }
+            Ok(_) => {}
+            Err(error) => tracing::warn!(group, %error, "cannot tell whether the replica was rebuilt before"),
+        }
+        self.condition.outvote(verdict(&format!("after entry {index}{place}")));
+        self.rebuild(cause).await;
+    }
+
+    /// Asks the voters until their `answers` decide. An answer is `None` if a release can't give any.
+    async fn decide(&self, own: &Digest, answers: &mut BTreeMap<NodeId, Option<Digest>>) -> Finding {
+        let (node, digests, index) = (&self.supervisor.node, self.condition.digests(), own.index());
         let (begun, mut pause) = (Instant::now(), FIRST_PAUSE);
         loop {
             let voters = self.siblings.voters();
@@ -54,33 +95,39 @@ impl Supervised {
             let mut is_final = missing.is_empty();
             answers.extend(self.checksums(missing, ReplicaRequest::Checksum { index }).await);
             let known = Vec::from_iter(voters.iter().filter_map(|id| answers.get(id)?.as_ref()));
-            match judge(own, &known, voters.len()) {
+            let finding = judge(own, &known, voters.len());
+            match &finding {
                 // An earlier release doesn't find out that it is wrong, so a difference from such a leader must still be reported.
-                Finding::Right if answers.values().any(Option::is_none) => return,
+                Finding::Right if answers.values().any(Option::is_none) => return finding,
                 Finding::Right => {
-                    digests.confirm(index);
-                    if known.iter().filter(|it| own.matches(it) == Some(true)).count() == voters.len() {
+                    let count = |by: fn(&Digest, &Digest) -> _| {
+                        known.iter().filter(|it| by(own, it) == Some(true)).count()
+                    };
+                    if count(Digest::matches_content) == voters.len() {
                         node.changes.sources.confirm(self.seat(), index);
                     }
-                    // Only a copy needs the answers of all voters.
-                    if node.changes.sources.get(self.seat()).is_none() {
-                        return;
+                    // A list in another order than the leader's is still reported.
+                    if is_majority(count(Digest::matches), voters.len()) {
+                        digests.confirm(index);
+                        // Only a copy needs the answers of all voters.
+                        is_final |= node.changes.sources.get(self.seat()).is_none();
                     }
                 }
                 Finding::Wrong(_) if !digests.are_conclusive() => digests.report(index),
                 // Programs with other types may hash the same state differently.
                 Finding::Wrong(_) if !node.versions.are_equal(&node.changes) => {
                     digests.report(index);
-                    return self.compare_after_upgrade().await;
+                    self.compare_after_upgrade().await;
+                    return Finding::Open;
                 }
                 Finding::Wrong(other) => {
                     let agree = |id: &NodeId| {
-                        answers.get(id).and_then(|it| other.matches(it.as_ref()?)) == Some(true)
+                        answers.get(id).and_then(|it| other.matches_content(it.as_ref()?)) == Some(true)
                     };
                     let are_independent =
                         self.are_independent(voters.into_iter().filter(agree).collect()).await;
                     if are_independent == Some(true) {
-                        return self.condition.outvote(verdict(&format!("after entry {index}")));
+                        return finding;
                     }
                     digests.report(index);
                     is_final &= are_independent.is_some();
@@ -90,7 +137,7 @@ impl Supervised {
             let due = Instant::now() + pause;
             while Instant::now() < due {
                 if is_final || begun.elapsed() > PATIENCE || self.has_news() {
-                    return;
+                    return if finding == Finding::Right { finding } else { Finding::Open };
                 }
                 sleep(pause.min(self.tick())).await;
             }
@@ -155,8 +202,9 @@ impl Supervised {
             let answers =
                 self.checksums(others.clone(), ReplicaRequest::Checksum { index: newest.index() }).await;
             let those = |outcome| {
-                let has_outcome =
-                    |it: &Option<Digest>| it.as_ref().and_then(|it| newest.matches(it)) == Some(outcome);
+                let has_outcome = |it: &Option<Digest>| {
+                    it.as_ref().and_then(|it| newest.matches_content(it)) == Some(outcome)
+                };
                 Vec::from_iter(answers.iter().filter(|(_, it)| has_outcome(it)).map(|(id, _)| *id))
             };
             let agreeing = [vec![leader], those(true)].concat();
@@ -221,13 +269,19 @@ impl Supervised {
 
 /// `known` are the checksums of some of the `voters`. One replica alone never outvotes another.
 fn judge(own: &Digest, known: &[&Digest], voters: usize) -> Finding {
-    let count = |one: &Digest| known.iter().filter(|other| one.matches(other) == Some(true)).count();
+    let count = |one: &Digest| known.iter().filter(|other| one.matches_content(other) == Some(true)).count();
     let prevails = |other: &&Digest| count(other) > 1 && is_majority(count(other), voters);
     if is_majority(count(own), voters) {
         return Finding::Right;
     }
-    let other = known.iter().copied().filter(prevails).find(|other| own.matches(other) == Some(false));
+    let other =
+        known.iter().copied().filter(prevails).find(|other| own.matches_content(other) == Some(false));
     other.cloned().map_or(Finding::Open, Finding::Wrong)
+}
+
+/// Names these tables in a message, with a leading space.
+fn place(tables: &BTreeSet<String>) -> String {
+    Vec::from_iter(tables.iter().map(|table| format!(" in the table `{table}`"))).join(",")
 }
 
 /// Counts the origins of the states of some voters. Each voter is given with the member that it has copied, if any.
@@ -246,6 +300,18 @@ mod tests {
     fn digest((version, checksum): (u32, u32)) -> Digest {
         let state = serde_json::json!({ "checksum": checksum, "layouts": [] });
         serde_json::from_value(serde_json::json!({ "index": 9, "version": version, "state": state })).unwrap()
+    }
+
+    #[test]
+    fn release_5_reads_a_checksum_with_tables() {
+        #[derive(serde::Deserialize)]
+        struct Released {
+            checksum: u32,
+        }
+        let mut hasher = synod_service::internal::DumpHasher::default();
+        hasher.end_table("tags");
+        let bytes = minicbor_serde::to_vec(hasher.finish(false)).unwrap();
+        assert_eq!(minicbor_serde::from_slice::<Released>(&bytes).unwrap().checksum, 0);
     }
 
     #[test]

@@ -22,7 +22,7 @@ use crate::net::rpc::Response;
 use crate::replica::metrics::labels;
 use crate::services::admin::AdminError;
 use crate::services::backup::transfer::Transfer;
-use crate::storage::outvoted::Outvoted;
+use crate::storage::outvoted::{Differences, Outvoted, add_rebuilt};
 use crate::storage::sources::Source;
 
 /// Why an attempt has failed.
@@ -46,15 +46,17 @@ enum Failure {
 
 impl Supervised {
     /// Returns once the state is right again.
-    pub(super) async fn rebuild(&self) {
+    pub(super) async fn rebuild(&self, cause: Differences) {
         let through = self.await_stall().await;
-        self.remember(Some(through)).await;
+        self.remember(Some(through), cause).await;
         let (location, key) = (self.supervisor.location.clone(), self.key);
         self.condition.allow_rebuild(through, Box::new(move |state| location.keep_state(key, state)));
-        let mut pause = self.tick();
+        let (mut pause, mut takes_any) = (self.tick(), false);
         // A snapshot that the leader sends by itself does as well.
         while self.condition.awaits_snapshot() {
-            let Err(why) = self.fetch(through).await else { break };
+            let Err(why) = self.fetch(through, takes_any).await else { break };
+            // That comparison deposes an outvoted leader. Other disputes may never end.
+            takes_any |= matches!(why, Failure::Disputed) && self.condition.is_outvoted();
             if !matches!(why, Failure::NoLeader) {
                 tracing::warn!(group = self.group(), "the replica can't be rebuilt yet: {why}");
             }
@@ -65,7 +67,7 @@ impl Supervised {
         while self.condition.awaits_snapshot() {
             sleep(self.tick()).await;
         }
-        self.remember(None).await;
+        self.remember(None, Differences::new()).await;
         tracing::warn!(group = self.group(), "the replica was rebuilt from the leader's state");
         counter!(REBUILDS, labels(self.supervisor.node.identity)).increment(1);
     }
@@ -80,19 +82,22 @@ impl Supervised {
         handle.status().applied_index.get().max(self.replica.stored.snapshot_index())
     }
 
-    async fn remember(&self, through: Option<u64>) {
+    async fn remember(&self, through: Option<u64>, cause: Differences) {
         // A damaged database is found again after a restart, and its operator may have replaced it.
         if through.is_some() && !self.condition.is_outvoted() {
             return;
         }
         let key = self.key.map_or(0, |key| key.0);
-        if let Err(error) = self.supervisor.record.with(move |it| Outvoted::store(it, key, through)).await {
+        // In this order, a crash can only cause one more rebuild.
+        let store =
+            move |it: &mut _| Outvoted::store(it, key, through).and_then(|()| add_rebuilt(it, &cause));
+        if let Err(error) = self.supervisor.record.with(store).await {
             tracing::warn!(group = self.group(), %error, "cannot record whether the replica's state is wrong");
         }
     }
 
     /// Stores the leader's state as this replica's snapshot. It must have a later command than `through`.
-    async fn fetch(&self, through: u64) -> Result<(), Failure> {
+    async fn fetch(&self, through: u64, takes_any: bool) -> Result<(), Failure> {
         let handle = &self.replica.handle;
         let id = handle.status().leader.ok_or(Failure::NoLeader)?;
         let leader = self.siblings.get(id).ok_or(Failure::NoLeader)?;
@@ -103,7 +108,7 @@ impl Supervised {
             Response::Unsupported(_) => Support::Unknown,
             response => return Err(Failure::NoEntry(response)),
         };
-        if support == Support::Disputed {
+        if support == Support::Disputed && !takes_any {
             return Err(Failure::Disputed);
         }
         let mut transfer = Transfer::begin(Arc::new(leader), false, self.tick() * 4).await?;

@@ -87,10 +87,22 @@ async fn a_node_on_its_own_refuses_to_start_without_its_groups() {
 #[synod_slow::slow]
 #[tokio::test]
 async fn a_node_heals_from_its_peers_whichever_file_is_damaged() {
+    a_node_heals(0).await;
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_full_quarantine_blocks_no_repair_of_groups_and_still_keeps_their_files() {
+    a_node_heals(16).await;
+}
+
+async fn a_node_heals(earlier_incidents: usize) {
     let data = tempfile::tempdir().unwrap();
     let (mut nodes, directory) = (three(data.path(), 1).await, data.path().join("2"));
     let groups = nodes[0].groups();
     let clients = create(&groups, 2).await;
+    let incident = |number: usize| directory.join(format!("damaged/{number}"));
+    (1..=earlier_incidents).for_each(|number| fs::create_dir_all(incident(number)).unwrap());
     for (length, folder) in (2..).zip(["groups-snapshots", "groups-log", "log"]) {
         eventually(async || files(&directory.join("groups-snapshots")).len() == 2).await;
         let old = nodes.pop().unwrap();
@@ -107,13 +119,13 @@ async fn a_node_heals_from_its_peers_whichever_file_is_damaged() {
         }
         settled_on(&groups, |node| node <= 2 || node == own).await;
         all_grow_to(&clients, length).await;
-        let incident = directory.join(format!("damaged/{}", length - 1));
+        let incident = incident(earlier_incidents + length - 1);
         assert!(
             fs::read(incident.join(file.strip_prefix(&directory).unwrap())).unwrap() == damaged,
             "{folder}"
         );
     }
-    let kept = ["1", "2"].map(|it| files(&directory.join("damaged").join(it).join("groups-snapshots")).len());
+    let kept = [1, 2].map(|it| files(&incident(earlier_incidents + it).join("groups-snapshots")).len());
     assert_eq!(kept, [1, 2]);
     nodes[1].stop().await;
     all_grow_to(&clients, 5).await;
@@ -306,11 +318,10 @@ async fn an_old_copy_of_the_shared_log_never_votes() {
 
     let start = || in_directory(&data.path().join("2"), old.address()).start(Start::Existing);
     assert_says(soon(start().await.unwrap().stopped()).await.unwrap(), "`groups-log` is older");
-    let _new = start().await.unwrap();
+    let new = start().await.unwrap();
     assert!(data.path().join("2/damaged/1/groups-log").exists());
     // Until the node has registered its new log, the catalog still lists the old replica as active.
-    let registered = nodes[0].status().committed;
-    eventually(async || nodes[0].status().committed >= registered + 2).await;
+    eventually(async || new.check_ready().await.is_ok()).await;
     settled_on(&groups, |_| true).await;
     nodes[1].stop().await;
     all_grow_to(&clients, length + 1).await;

@@ -4,7 +4,7 @@
 //! layouts of the types that it has met. If the layouts of two nodes contradict each other, their hashes can't be compared.
 
 use core::any::type_name;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use serde::ser::{self, Serialize};
@@ -15,10 +15,13 @@ use synod_transport::store::snapshot::crc32c;
 use super::survey::{Extent, Survey};
 use crate::codec::{CodecError, MAX_STATE_DEPTH, is_unordered};
 
-type Hashed = Result<u64, CodecError>;
+type Hashed = Result<Hashes, CodecError>;
 
 /// The most layouts that are kept, because they travel in a log entry.
 pub(crate) const MAX_LAYOUTS: usize = 1024;
+
+/// The most tables that have a checksum of their own.
+const MAX_TABLES: usize = 1024;
 
 /// A pair of hashes: of a struct's name and its field names, or of a variant's name and its number.
 pub(crate) type Layout = (u32, u32);
@@ -26,18 +29,29 @@ pub(crate) type Layout = (u32, u32);
 /// A frozen state that computes its fingerprint.
 pub type FrozenFingerprint = Box<dyn FnOnce() -> Result<Fingerprint, StoreError> + Send>;
 
-/// The hash of a state, and the layouts of its types.
+/// The hash of a state, and the layouts of its types. The log and release 5 have only the first two fields.
 #[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Fingerprint {
     pub(crate) checksum: u32,
     pub(crate) layouts: BTreeSet<Layout>,
+    /// For a serde value: a checksum that also ignores the order of lists, because a hash map may be
+    /// serialized as one.
+    #[serde(default)]
+    pub(crate) unordered: Option<u32>,
+    /// For a database: the checksum of each table.
+    #[serde(default)]
+    pub(crate) tables: BTreeMap<String, u32>,
+    /// Whether the database has failed its own integrity check.
+    #[serde(default)]
+    pub(crate) is_faulty: bool,
 }
 
 impl Fingerprint {
     pub(crate) fn of(value: &impl Serialize) -> Result<Self, CodecError> {
         let mut hasher = Hasher::new(None);
-        let checksum = fold(hasher.nested(value)?);
-        Ok(Self { checksum, layouts: hasher.layouts })
+        let Hashes { exact, unordered } = hasher.nested(value)?;
+        let (checksum, unordered) = (fold(exact), Some(fold(unordered)));
+        Ok(Self { checksum, unordered, layouts: hasher.layouts, ..Self::default() })
     }
 
     /// The checksum of a snapshot's bytes, for a state that writes its own snapshots.
@@ -45,8 +59,8 @@ impl Fingerprint {
     /// # Errors
     /// If the state can't be written.
     pub fn of_bytes(state: Frozen) -> io::Result<Self> {
-        let mut checksum = Checksum(0);
-        state(&mut checksum).map(|()| Self { checksum: checksum.0, ..Self::default() })
+        let mut hasher = DumpHasher::default();
+        state(&mut hasher).map(|()| hasher.finish(false))
     }
 
     /// Whether each side has a layout of some type that the other side lacks. Without an upgrade, that takes a type whose fields depend on its
@@ -60,20 +74,60 @@ impl Fingerprint {
 /// Hashes as much of a value as `extent` allows, and reports what it has met.
 pub(crate) fn survey(value: &impl Serialize, extent: Extent) -> Result<Survey, CodecError> {
     let mut hasher = Hasher::new(Some(Survey::new(extent)));
-    let hash = hasher.nested(value)?;
+    let hash = hasher.nested(value)?.exact;
     Ok(hasher.survey.unwrap_or_else(|| Survey::new(extent)).with_hash(hash))
 }
 
-struct Checksum(u32);
+/// Computes the [`Fingerprint::of_bytes`] of a database's dump, with a checksum for each table.
+#[derive(Debug, Default)]
+pub struct DumpHasher {
+    whole: Fingerprint,
+    table: u32,
+}
 
-impl Write for Checksum {
+impl DumpHasher {
+    /// Attributes the bytes since the last call to this table.
+    pub fn end_table(&mut self, name: &str) {
+        let checksum = core::mem::take(&mut self.table);
+        if self.whole.tables.len() < MAX_TABLES {
+            self.whole.tables.insert(name.to_owned(), checksum);
+        }
+    }
+
+    /// The checksum of a faulty database differs from that of a sound one with the same dump.
+    pub fn finish(self, is_faulty: bool) -> Fingerprint {
+        let checksum = crc32c(self.whole.checksum, if is_faulty { b"faulty" } else { b"" });
+        Fingerprint { checksum, is_faulty, ..self.whole }
+    }
+}
+
+impl Write for DumpHasher {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 = crc32c(self.0, bytes);
+        (self.whole.checksum, self.table) = (crc32c(self.whole.checksum, bytes), crc32c(self.table, bytes));
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+/// The hashes of one value, with and without the order of its lists.
+#[derive(Clone, Copy)]
+struct Hashes {
+    exact: u64,
+    unordered: u64,
+}
+
+impl Hashes {
+    #[inline]
+    fn of(hash: u64) -> Self {
+        Self { exact: hash, unordered: hash }
+    }
+
+    #[inline]
+    fn then(self, next: Self) -> Self {
+        Self { exact: mix(self.exact, next.exact), unordered: mix(self.unordered, next.unordered) }
     }
 }
 
@@ -127,7 +181,7 @@ impl Hasher {
             return Err(CodecError::too_deep(MAX_STATE_DEPTH));
         }
         if self.survey.as_mut().is_some_and(|survey| !survey.visits(type_name::<T>(), self.depth)) {
-            return Ok(0);
+            return Ok(Hashes::of(0));
         }
         (self.depth, self.current) = (self.depth + 1, type_name::<T>());
         let hash = value.serialize(&mut *self);
@@ -161,10 +215,11 @@ impl Hasher {
     fn items(&mut self, name: u64, number: u32) -> Items<'_> {
         Items {
             hasher: self,
-            hash: mix(2, number.into()),
+            hash: Hashes::of(mix(2, number.into())),
+            is_collection: false,
             is_unordered: false,
             count: 0,
-            key: 0,
+            key: Hashes::of(0),
             name,
             fields: None,
         }
@@ -174,7 +229,7 @@ impl Hasher {
 macro_rules! scalars {
     ($($method:ident($type:ty)),*) => {$(
         fn $method(self, value: $type) -> Hashed {
-            Ok(mix(3, value.into()))
+            Ok(Hashes::of(mix(3, value.into())))
         }
     )*};
 }
@@ -188,7 +243,7 @@ macro_rules! signed {
 }
 
 impl<'a> ser::Serializer for &'a mut Hasher {
-    type Ok = u64;
+    type Ok = Hashes;
     type Error = CodecError;
     type SerializeSeq = Items<'a>;
     type SerializeTuple = Items<'a>;
@@ -209,7 +264,9 @@ impl<'a> ser::Serializer for &'a mut Hasher {
     }
 
     fn serialize_u128(self, value: u128) -> Hashed {
-        Ok(u64::try_from(value).map_or_else(|_| hash_bytes(&value.to_le_bytes()), |value| mix(3, value)))
+        Ok(Hashes::of(
+            u64::try_from(value).map_or_else(|_| hash_bytes(&value.to_le_bytes()), |value| mix(3, value)),
+        ))
     }
 
     fn serialize_f32(self, value: f32) -> Hashed {
@@ -218,15 +275,15 @@ impl<'a> ser::Serializer for &'a mut Hasher {
 
     /// Every NaN gets the same hash, because its bits depend on the processor.
     fn serialize_f64(self, value: f64) -> Hashed {
-        Ok(mix(4, if value.is_nan() { u64::MAX } else { value.to_bits() }))
+        Ok(Hashes::of(mix(4, if value.is_nan() { u64::MAX } else { value.to_bits() })))
     }
 
     fn serialize_str(self, value: &str) -> Hashed {
-        Ok(self.bytes(value.as_bytes()))
+        self.serialize_bytes(value.as_bytes())
     }
 
     fn serialize_bytes(self, value: &[u8]) -> Hashed {
-        Ok(self.bytes(value))
+        Ok(Hashes::of(self.bytes(value)))
     }
 
     fn serialize_none(self) -> Hashed {
@@ -234,11 +291,11 @@ impl<'a> ser::Serializer for &'a mut Hasher {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Hashed {
-        Ok(mix(5, self.nested(value)?))
+        Ok(Hashes::of(5).then(self.nested(value)?))
     }
 
     fn serialize_unit(self) -> Hashed {
-        Ok(0)
+        Ok(Hashes::of(0))
     }
 
     fn serialize_unit_struct(self, _: &'static str) -> Hashed {
@@ -261,12 +318,12 @@ impl<'a> ser::Serializer for &'a mut Hasher {
         value: &T,
     ) -> Hashed {
         self.variant(name, number, variant);
-        Ok(mix(mix(2, number.into()), self.nested(value)?))
+        Ok(Hashes::of(mix(2, number.into())).then(self.nested(value)?))
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Items<'a>, CodecError> {
         let is_unordered = is_unordered(self.current);
-        Ok(Items { is_unordered, ..self.items(0, 0) })
+        Ok(Items { is_unordered, is_collection: true, ..self.items(0, 0) })
     }
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Hashed {
@@ -317,7 +374,7 @@ impl<'a> ser::Serializer for &'a mut Hasher {
     fn serialize_map(self, _: Option<usize>) -> Result<Items<'a>, CodecError> {
         let name = self.current.split('<').next().and_then(|path| path.rsplit("::").next());
         let name = self.name(name.unwrap_or_default());
-        Ok(Items { is_unordered: true, ..self.items(name, 0) })
+        Ok(Items { is_unordered: true, is_collection: true, ..self.items(name, 0) })
     }
 
     fn serialize_struct(self, name: &'static str, _: usize) -> Result<Items<'a>, CodecError> {
@@ -339,11 +396,12 @@ impl<'a> ser::Serializer for &'a mut Hasher {
 /// A collection or a struct that is being hashed.
 struct Items<'a> {
     hasher: &'a mut Hasher,
-    hash: u64,
+    hash: Hashes,
+    is_collection: bool,
     is_unordered: bool,
     count: usize,
     /// The hash of the key whose value is next.
-    key: u64,
+    key: Hashes,
     /// The two parts of a struct's [`Layout`].
     name: u64,
     fields: Option<u64>,
@@ -359,10 +417,13 @@ impl Items<'_> {
         if self.is_cut() { Ok(()) } else { self.item(value) }
     }
 
-    fn add(&mut self, item: u64) {
+    fn add(&mut self, item: Hashes) {
+        let add = |hash: u64, item, commutes| {
+            if commutes { hash.wrapping_add(mix(6, item)) } else { mix(hash, item) }
+        };
         self.count += 1;
-        self.hash =
-            if self.is_unordered { self.hash.wrapping_add(mix(6, item)) } else { mix(self.hash, item) };
+        self.hash.exact = add(self.hash.exact, item.exact, self.is_unordered);
+        self.hash.unordered = add(self.hash.unordered, item.unordered, self.is_collection);
     }
 
     fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), CodecError> {
@@ -385,12 +446,12 @@ impl Items<'_> {
         let hash = self.hasher.nested(value)?;
         if type_name::<T>() == type_name::<str>() || type_name::<T>().ends_with("AdjacentlyTaggedEnumVariant")
         {
-            self.name = mix(self.name, hash);
+            self.name = mix(self.name, hash.exact);
         }
         Ok(hash)
     }
 
-    fn finish(self) -> u64 {
+    fn finish(self) -> Hashes {
         if let Some(fields) = self.fields {
             self.hasher.note(self.name, fields);
         }
@@ -401,7 +462,7 @@ impl Items<'_> {
 macro_rules! lists {
     ($($trait:ident::$method:ident as $hash:ident),*) => {$(
         impl ser::$trait for Items<'_> {
-            type Ok = u64;
+            type Ok = Hashes;
             type Error = CodecError;
 
             fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), CodecError> {
@@ -425,7 +486,7 @@ lists! {
 macro_rules! structs {
     ($($trait:ident),*) => {$(
         impl ser::$trait for Items<'_> {
-            type Ok = u64;
+            type Ok = Hashes;
             type Error = CodecError;
 
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), CodecError> {
@@ -447,20 +508,20 @@ macro_rules! structs {
 structs!(SerializeStruct, SerializeStructVariant);
 
 impl ser::SerializeMap for Items<'_> {
-    type Ok = u64;
+    type Ok = Hashes;
     type Error = CodecError;
 
     /// A key of the type `str` is the name of a field.
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), CodecError> {
         self.key = self.hasher.nested(key)?;
         if type_name::<T>() == type_name::<str>() {
-            self.name_field(self.key);
+            self.name_field(self.key.exact);
         }
         Ok(())
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), CodecError> {
-        self.value(value).map(|value| self.add(mix(self.key, value)))
+        self.value(value).map(|value| self.add(self.key.then(value)))
     }
 
     fn end(self) -> Hashed {

@@ -8,7 +8,7 @@ use synod_transport::store::StoreError;
 use super::Replica;
 use crate::app::App;
 use crate::codec::{EARLIER_MARK, Format, MARK, with_large_stack};
-use crate::condition::{Condition, Keeper};
+use crate::condition::{Condition, Keeper, WrongState};
 use crate::database::{owner_note, take_owner};
 use crate::extension::Hosted;
 use crate::sessions::Sessions;
@@ -79,11 +79,11 @@ impl<A: App> Replica<A> {
     /// Keeps a wrong state for the operator. An SQL application continues with an empty database, because the old one may be damaged.
     fn set_aside(&mut self, keeper: &mut Keeper) -> io::Result<()> {
         if !A::IS_SQL_APP || self.database.directory.is_none() {
-            return keeper(Some(self.snapshot().unwrap_or_else(unwritable)));
+            return keeper(WrongState::Frozen(self.snapshot().unwrap_or_else(unwritable)));
         }
         self.executor.app.close_database();
         self.database.is_closed = true;
-        keeper(None)
+        keeper(WrongState::Closed(A::FILES))
     }
 
     /// Opens the empty database. This can fail on a full disk, and is then repeated without keeping anything again.
