@@ -12,7 +12,7 @@ pub struct Limits {
     pub handshakes: usize,
     /// Watches that clients in other processes have open on this node. Default 16,384.
     pub watchers: usize,
-    /// The bytes of all clients' requests and unsent responses. Default 256 MiB.
+    /// The bytes of all clients' requests and unsent responses. Open queries may hold as much again. Default 256 MiB.
     pub queued_bytes: usize,
 }
 

@@ -88,7 +88,7 @@ pub(super) async fn enter(
     responder.identify(directory.record.node_identity);
     let read =
         move || (directory.record.joining(), directory.record.names(), directory.record.address(), directory);
-    let (stored, names, address, mut directory) = bound.environment.blocking(read).await;
+    let (stored, names, address, directory) = bound.environment.blocking(read).await;
     bound.last_address = address?;
     if let Some(name) = name {
         progress.report(&format!("waiting for its own name {name} to resolve"));
@@ -108,12 +108,9 @@ pub(super) async fn enter(
     bound.list.clone_from(&peers);
     let (stored, store) = (stored?, directory.record.store().0);
     if directory.record.node_identity.is_some() || stored.is_some() {
-        Search::new(bound, &responder, store, &peers, progress)?
-            .relocate(
-                names?.remove(&store).flatten(),
-                directory.record.node_identity.is_some_and(|it| it.id != FIRST),
-            )
-            .await?;
+        let has_joined = directory.record.node_identity.is_some_and(|it| it.id != FIRST);
+        let earlier = names?.remove(&store).flatten();
+        Search::new(bound, &responder, store, &peers, progress)?.relocate(earlier, has_joined).await?;
         let directory =
             exclude_rivals(bound, &responder, directory, Some(peers.clone()), Vec::new(), progress).await?;
         // A beacon may have added seeds to the list.
@@ -126,6 +123,17 @@ pub(super) async fn enter(
     hairpin.enable(bound.address, bound.endpoint.ports().address);
     let decision = Search::new(bound, &responder, store, &peers, progress)?.decide().await?;
     hairpin.disable();
+    carry_out(bound, directory, decision, peers, progress).await
+}
+
+/// Bootstraps or joins the cluster that an empty node has found among its peers.
+async fn carry_out(
+    bound: &BoundNode,
+    mut directory: Directory,
+    decision: Decision,
+    peers: Vec<String>,
+    progress: &Progress,
+) -> Result<(Directory, Plan, Option<Joiner>), StartError> {
     let initial_cluster = match decision {
         Decision::Bootstrap(initial_cluster) => initial_cluster,
         Decision::Join(initial_cluster, seeds) => {

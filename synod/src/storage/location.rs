@@ -83,7 +83,7 @@ impl Location {
         match databases.keep_wrong(directory, key, state) {
             Ok(Some(incident)) => tracing::warn!("the wrong state is kept in {}", incident.display()),
             Ok(None) => {
-                tracing::warn!("the wrong state isn't kept: `damaged` is full, and has an earlier one")
+                tracing::warn!("the wrong state isn't kept: `damaged` is full, and has an earlier one");
             }
             Err(error) if is_copy => tracing::error!(%error, "cannot keep a copy of the wrong state"),
             Err(error) => return Err(error),

@@ -25,7 +25,7 @@ use crate::Report;
 use crate::hosts::{ELECTION_TIMEOUT, Hosts, LedgerNode, Process, VOTERS, address, retry};
 use crate::ledger::Ledger;
 use crate::planted::{MemoryStorage, Node, NodeBuilder, Protocol, Recovered, Remote};
-use clusters::{Decision, Decisions, serving};
+use clusters::{Decision, Decisions, MAX_SPLIT, serving};
 use script::{HOSTS, Step};
 
 const PROCEDURES: usize = 2;
@@ -33,8 +33,6 @@ const PROCEDURES: usize = 2;
 const GROUP: &str = "ledger";
 /// How long the operator waits for a command or a node.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// How long two clusters may need to find each other.
-const MAX_SPLIT: Duration = Duration::from_secs(5);
 /// How long a write may take, with an election and a handover.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 

@@ -1,15 +1,18 @@
 //! Compares which clusters serve, and which stop, with the operator's restores and recoveries.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use synod_transport::ids::ClusterId;
 use tokio::time::{Instant, sleep};
 
-use super::MAX_SPLIT;
 use crate::history::History;
 use crate::hosts::{ELECTION_TIMEOUT, LedgerNode, Process, address};
 use crate::shared::Shared;
+
+/// How long two clusters may need to find each other.
+pub(super) const MAX_SPLIT: Duration = Duration::from_secs(5);
 
 /// The operator's restores and recoveries, in order.
 pub(super) type Decisions = Shared<Vec<Decision>>;
