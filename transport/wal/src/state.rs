@@ -14,7 +14,7 @@ use bytes::Bytes;
 use synod_transport::store::state::check_name;
 use synod_transport::store::{StateStore, StoreError};
 
-use crate::error::{Damage, WalError};
+use crate::error::{Damage, WalError, is_full};
 use crate::extents::unreadable;
 use crate::files::read_only::ReadOnlyFiles;
 use crate::files::{Files, RealFiles, absolute, lock_dir, open_if_exists, owned};
@@ -22,6 +22,8 @@ use crate::format::{later_version, u32_at};
 
 const MAGIC: [u8; 8] = *b"synodval";
 const HEAD: usize = 16;
+/// Disks write this many bytes either completely or not at all.
+const SECTOR: usize = 512;
 /// The longest value, in bytes.
 const LIMIT: usize = 16 << 20;
 /// The name of the value for [`FileStateStore::check_version`].
@@ -94,6 +96,30 @@ impl FileStateStore {
         self.read(name)
     }
 
+    /// Like [`StateStore::set`], but on a full disk it overwrites a different value of the same length in
+    /// place, if that has at most 496 bytes. This takes no space, unless the file system copies on write.
+    ///
+    /// It relies on the disk to write a sector of 512 bytes atomically. If a power failure tears the sector,
+    /// the value reads as damaged. Other hard links to the file see the new value too.
+    ///
+    /// # Errors
+    /// Like `set`.
+    pub fn set_or_overwrite(&mut self, name: &str, value: &[u8]) -> Result<(), StoreError> {
+        let fits = |old: Bytes| old.len() == value.len() && old != value && HEAD + old.len() <= SECTOR;
+        match self.set(name, value) {
+            Err(StoreError::Full) if self.get(name)?.is_some_and(fits) => {}
+            done => return done,
+        }
+        let path = self.path(name);
+        let written = self.files.open(&path).and_then(|it| it.write_at(&encode(name, value), 0).map(|()| it));
+        if written.as_ref().is_err_and(|error| is_full(error.kind())) {
+            return Err(StoreError::Full);
+        }
+        let synced = written.and_then(|file| file.sync_data());
+        self.failed = synced.map_err(WalError::io(format!("overwriting {}", path.display()))).err();
+        self.check_alive().map_err(|error| StoreError::Fatal(error.to_string()))
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.dir.join(format!("{name}.state"))
     }
@@ -126,10 +152,7 @@ impl FileStateStore {
 
     fn write(&mut self, name: &str, value: &[u8]) -> Result<(), WalError> {
         self.check_alive()?;
-        let mut bytes = MAGIC.to_vec();
-        bytes.extend_from_slice(&u32::try_from(value.len()).unwrap_or(u32::MAX).to_le_bytes());
-        bytes.extend_from_slice(&crc(name, value).to_le_bytes());
-        bytes.extend_from_slice(value);
+        let bytes = encode(name, value);
         let path = self.path(name);
         let failed = || WalError::io(format!("writing {}", path.display()));
         let done = match replace(&*self.files, &path, &bytes).map_err(failed()) {
@@ -155,6 +178,11 @@ pub(crate) fn open_dir(
 
 fn damaged(file: PathBuf, to: u64, reason: &'static str) -> WalError {
     WalError::Corrupt(Damage { file, from: 0, to, reason })
+}
+
+fn encode(name: &str, value: &[u8]) -> Vec<u8> {
+    let len = u32::try_from(value.len()).unwrap_or(u32::MAX).to_le_bytes();
+    [&MAGIC[..], &len, &crc(name, value).to_le_bytes(), value].concat()
 }
 
 fn crc(name: &str, value: &[u8]) -> u32 {

@@ -89,6 +89,23 @@ fn after_any_failed_operation_a_value_is_either_old_or_new() {
 }
 
 #[test]
+fn a_full_disk_takes_a_value_in_place_only_if_it_keeps_its_length_and_fits_a_sector() {
+    for (old, new, is_taken) in [(496, 496, true), (497, 497, false), (8, 9, false), (8, 7, false)] {
+        let (disk, old, new) = (Disk::new(Failure::None), vec![1; old], vec![2; new]);
+        let mut store = states(&disk).unwrap();
+        store.set("vote", &old).unwrap();
+        disk.set_failure(Failure::Full);
+        assert_eq!(store.set("vote", &new), Err(StoreError::Full));
+        assert_eq!(store.set_or_overwrite("other", &new), Err(StoreError::Full));
+        assert_eq!(store.set_or_overwrite("vote", &new).err(), (!is_taken).then_some(StoreError::Full));
+        for seed in 0..8 {
+            let value = states(&disk.after_power_cut(&mut Rng::new(seed))).unwrap().get("vote").unwrap();
+            assert_eq!(value.unwrap(), if is_taken { &new } else { &old });
+        }
+    }
+}
+
+#[test]
 fn a_disk_that_ignores_syncs_loses_values() {
     let lost = (0..16).any(|seed| {
         let disk = Disk::new(Failure::IgnoredSync);
