@@ -1,4 +1,4 @@
-//! What nodes have said about their health, and whether a set of voters can take writes.
+//! What nodes have said about their health, and whether a stop or a change would make a group worse off.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,9 +7,18 @@ use std::time::Duration;
 use synod_transport::ids::NodeId;
 use tokio::time::Instant;
 
-use crate::base::message::health::{Cause, Health, NodeHealth};
+use crate::base::message::health::{Cause, DEFAULT_GROUP, Health, NodeHealth};
 use crate::base::quorum::is_majority;
 use crate::net::rpc::Router;
+
+/// What keeps a voter from being relied on for its data, from committing a change of the members, and from
+/// taking writes. Changes go into the reserve of a full disk.
+const LOSING: &[Cause] = &[Cause::Damaged, Cause::NoHandshake];
+const BLOCKED: &[Cause] = &[Cause::SyncOverdue, Cause::WriteFailed, Cause::Behind];
+const REFUSING: &[Cause] = &[Cause::DiskFull, Cause::SyncOverdue, Cause::WriteFailed];
+
+/// The nodes of a group's running voters, and how many voters it has.
+pub(crate) type VoterSet<'a> = (&'a [NodeId], usize);
 
 /// How a node is asked.
 #[derive(Clone, Copy)]
@@ -34,12 +43,12 @@ pub(super) struct Report {
 /// The reports of the nodes that have answered.
 pub(crate) struct Reports(pub(super) BTreeMap<NodeId, Report>);
 
-/// Why a set of voters can't take writes.
+/// Why a set of voters can do less than the present one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Shortfall {
     #[error("too few of the others answer")]
     Silent,
-    #[error("on node {0}, {1}")]
+    #[error("on node {0}, {1}; repair or replace that node first")]
     Unhealthy(NodeId, Cause),
     #[error("the others can't reach each other")]
     Split,
@@ -51,45 +60,37 @@ impl Reports {
         self.0.get(&node).map(|it| it.health.of(group))
     }
 
-    /// The same reports, as if no node had this problem.
-    pub(super) fn without(&self, cause: Cause) -> Self {
-        let mut reports = self.0.clone();
-        for report in reports.values_mut() {
-            report.health.causes.remove(&cause);
-        }
-        Self(reports)
-    }
-
-    /// Checks that the replicas on these nodes include a majority of all `voters` that can store entries. Returns their nodes.
-    pub(super) fn storing(
-        &self,
-        group: u64,
-        nodes: &[NodeId],
-        voters: usize,
-    ) -> Result<Vec<NodeId>, Shortfall> {
-        let answers = || nodes.iter().filter_map(|node| Some((*node, self.of(*node, group)?.store)));
-        if !is_majority(answers().count(), voters) {
+    /// The rule for stops and for changes of the voters: a majority must answer afterwards, and what a
+    /// majority or a last voter can do now must stay possible. So a group can leave full or slow disks.
+    pub(crate) fn check(&self, group: u64, now: VoterSet<'_>, then: VoterSet<'_>) -> Result<(), Shortfall> {
+        if !is_majority(then.0.iter().filter(|it| self.0.contains_key(it)).count(), then.1) {
             return Err(Shortfall::Silent);
         }
+        // A voter with a damaged file takes writes now, but nobody should count on that.
+        for (before, after) in [(LOSING, LOSING), (BLOCKED, BLOCKED), (REFUSING, Cause::CANNOT_STORE)] {
+            let keeps = |now, then| match self.quorum(group, now, before) {
+                Ok(()) => self.quorum(group, then, after),
+                Err(_) => Ok(()),
+            };
+            keeps(now, then)?;
+            // Only the other groups take writes while a single voter has room.
+            if before != REFUSING || group != DEFAULT_GROUP {
+                keeps((now.0, 1), (then.0, 1))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a majority has none of these problems, and that one voter reaches all of that majority.
+    pub(super) fn quorum(&self, group: u64, set: VoterSet<'_>, causes: &[Cause]) -> Result<(), Shortfall> {
+        let (nodes, voters) = set;
+        let answers =
+            || nodes.iter().filter_map(|it| Some((*it, self.0.get(it)?.health.find(group, causes))));
         let able = Vec::from_iter(answers().filter(|(_, cause)| cause.is_none()).map(|(node, _)| node));
-        let unable = answers().find_map(|(node, cause)| Some(Shortfall::Unhealthy(node, cause?)));
-        unable.filter(|_| !is_majority(able.len(), voters)).map_or(Ok(able), Err)
-    }
-
-    /// A node among these that a majority would need, although it commits nothing. One with a full disk still commits changes of the members.
-    pub(super) fn blocking(&self, nodes: &[NodeId], voters: usize) -> Option<Shortfall> {
-        let answers = || nodes.iter().filter_map(|node| Some((*node, &self.0.get(node)?.health.causes)));
-        let blocked = Vec::from_iter(answers().filter_map(|(node, causes)| {
-            let cause =
-                [Cause::SyncOverdue, Cause::WriteFailed].into_iter().find(|it| causes.contains(it))?;
-            Some(Shortfall::Unhealthy(node, cause))
-        }));
-        blocked.first().copied().filter(|_| !is_majority(answers().count() - blocked.len(), voters))
-    }
-
-    /// Also checks that one of them could lead that majority.
-    pub(crate) fn can_elect(&self, group: u64, nodes: &[NodeId], voters: usize) -> Result<(), Shortfall> {
-        let able = self.storing(group, nodes, voters)?;
+        if !is_majority(able.len(), voters) {
+            let unable = answers().find_map(|(node, cause)| Some(Shortfall::Unhealthy(node, cause?)));
+            return Err(unable.unwrap_or(Shortfall::Silent));
+        }
         let misses = |from: &NodeId, to: &NodeId| self.0.get(from).is_none_or(|it| it.unreached.contains(to));
         let followers =
             |leader: &NodeId| able.iter().filter(|it| !misses(leader, it) && !misses(it, leader)).count();

@@ -98,17 +98,17 @@ impl Steering<'_> {
     /// Whether the nodes that have reported could take writes by themselves.
     pub(super) fn have_quorum(&self, reports: &Reports) -> bool {
         let voters = voters(&self.replica.view.borrow().members.1);
-        reports
-            .storing(self.replica.stored.group, &self.seats.nodes_of::<Vec<_>>(&voters), voters.len())
-            .is_ok()
+        let nodes: Vec<_> = self.seats.nodes_of(&voters);
+        reports.quorum(self.replica.stored.group, (&nodes, voters.len()), Cause::CANNOT_STORE).is_ok()
     }
 
     pub(crate) async fn transfer(&self, to: Option<NodeId>) -> Result<(), OperationError> {
         self.command(Command::Transfer(to)).await
     }
 
-    /// Fails unless the new voters answer right now, and a quorum can store entries after the change. The protocol considers a member alive until
-    /// two election timeouts after its last message. A change that soon after a crash could leave no quorum, and no further change could repair that.
+    /// Fails unless the new voters answer right now, and [do no worse](Reports::check). The protocol considers
+    /// a member alive until two election timeouts after its last message. A change that soon after a crash
+    /// could leave no quorum, and no further change could repair that.
     async fn check_quorum(&self, change: &Change) -> Result<(), OperationError> {
         let (view, group) = (self.replica.view.borrow().clone(), self.replica.stored.group);
         let (old, Some(new)) = (voters(&view.members.1), voters_after(&view.members.1, change)) else {
@@ -131,18 +131,9 @@ impl Steering<'_> {
         if let Some(silent) = promoted().find(is_silent) {
             return Err(ChangeError::NotCaughtUp(silent).into());
         }
-        let judge = |reports: &Reports, voters: &[NodeId]| {
-            let nodes: Vec<_> = self.seats.nodes_of(voters);
-            (reports.blocking(&nodes, voters.len()), reports.storing(group, &nodes, voters.len()))
-        };
-        // A node with a damaged file still takes writes, so it excuses nothing.
-        let (was_blocked, could_store) = judge(&reports.without(Cause::Damaged), &old);
-        let (blocked, can_store) = judge(&reports, &new);
-        // A group whose disks are full or slow must be able to move to better ones, so refuse only what makes it worse.
-        let is_excused = could_store.is_err() && (blocked.is_none() || was_blocked.is_some());
-        match can_store.map_err(|it| blocked.filter(|_| it != Shortfall::Silent).unwrap_or(it)) {
-            Ok(_) => Ok(()),
-            Err(Shortfall::Unhealthy(..)) if is_excused => Ok(()),
+        let [now, then]: [Vec<_>; 2] = [&old, &new].map(|it| self.seats.nodes_of(it));
+        match reports.check(group, (&now, old.len()), (&then, new.len())) {
+            Ok(()) => Ok(()),
             Err(Shortfall::Unhealthy(node, cause)) => Err(OperationError::Unhealthy(node, cause.to_string())),
             Err(_) => Err(new
                 .iter()

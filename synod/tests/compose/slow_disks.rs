@@ -96,3 +96,17 @@ async fn a_slow_disk_causes_one_warning_per_minute() {
     write(&cluster, 3).await;
     assert_eq!(warnings(), 1);
 }
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn if_all_disks_are_slow_a_node_can_stop_but_the_last_fast_one_cannot() {
+    for protocol in PROTOCOLS {
+        let cluster = cluster_of::<List>(3, protocol).await;
+        let admin = cluster.remote().admin();
+        (1..3).for_each(|at| cluster.storage(at).set_sync_time(3 * SLOW));
+        crate::support::assert_says(admin.can_stop(&[1]).await.unwrap_err(), "overdue");
+        cluster.storage(0).set_sync_time(3 * SLOW);
+        crate::support::pass(10 * SLOW).await;
+        admin.can_stop(&[1]).await.unwrap();
+    }
+}

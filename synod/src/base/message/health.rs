@@ -26,7 +26,8 @@ pub(crate) enum Cause {
     #[error("a replica is stalled")]
     Stalled,
     #[error(
-        "the TLS certificate or secret on the disk is expired or was refused, so a restart would fail; correct the files"
+        "the TLS certificate or secret on the disk is expired or was refused, or is missing, so a restart \
+         with these paths would fail; correct the files, or if they have moved, link the old paths to them"
     )]
     Certificate,
     #[error(
@@ -41,6 +42,15 @@ pub(crate) enum Cause {
 }
 
 impl Cause {
+    pub(crate) const CANNOT_STORE: &[Self] = &[
+        Self::DiskFull,
+        Self::SyncOverdue,
+        Self::WriteFailed,
+        Self::NoHandshake,
+        Self::Damaged,
+        Self::Behind,
+    ];
+
     /// The causes that have a series in the gauge `synod_problem`, each with its label.
     pub(crate) const LABELS: [(Self, &str); 4] = [
         (Self::SyncOverdue, "sync_overdue"),
@@ -69,15 +79,18 @@ pub(crate) struct Health {
 
 impl NodeHealth {
     pub(crate) fn of(&self, group: u64) -> Health {
-        let find = |causes: &[Cause]| causes.iter().copied().find(|it| self.causes.contains(it));
-        let behind = find(&[Cause::Behind]).filter(|_| group == DEFAULT_GROUP);
+        let find = |causes| self.find(group, causes);
         Health {
-            store: find(&[Cause::DiskFull, Cause::SyncOverdue, Cause::WriteFailed, Cause::NoHandshake])
-                .or(find(&[Cause::Damaged]))
-                .or(behind),
+            store: find(Cause::CANNOT_STORE),
             apply: self.stalled.contains(&group).then_some(Cause::Stalled).or(find(&[Cause::Stalled])),
             restart: find(&[Cause::Certificate, Cause::NoHandshake]),
         }
+    }
+
+    /// The first of these causes that holds for the replica of a group.
+    pub(crate) fn find(&self, group: u64, causes: &[Cause]) -> Option<Cause> {
+        let holds = |it: &Cause| self.causes.contains(it) && (*it != Cause::Behind || group == DEFAULT_GROUP);
+        causes.iter().copied().find(holds)
     }
 }
 

@@ -144,7 +144,7 @@ impl Census {
         self.default_voters().iter().any(|it| self.stalls_without(it, nodes, |it| it.is_default_stalled))
     }
 
-    /// A group that votes on these nodes, and couldn't take writes without them. The default group has no name.
+    /// A group that votes on these nodes, and would do worse without them. The default group has no name.
     pub(super) fn shortfall(&self, nodes: &[NodeId], reports: &Reports) -> Option<(Option<&str>, Shortfall)> {
         let serving = |set: &Voters| {
             Vec::from_iter(set.iter().filter(|(_, fate)| *fate == Fate::Serving).map(|(node, _)| *node))
@@ -159,7 +159,7 @@ impl Census {
         let find = |group, sets: &[Voters]| {
             sets.iter().filter(is_affected).find_map(|set| {
                 let rest = Vec::from_iter(serving(set).into_iter().filter(|it| !nodes.contains(it)));
-                reports.can_elect(group, &rest, set.len()).err()
+                reports.check(group, (&serving(set), set.len()), (&rest, set.len())).err()
             })
         };
         let in_group = |(id, record): (&u64, &CatalogEntry)| find(*id, &self.voters(*id, record));

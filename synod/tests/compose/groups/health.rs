@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use synod::groups::GroupSpec;
 use synod::testing::Cluster;
-use synod::{MemoryStorage, Protocol, Start};
+use synod::{Client, MemoryStorage, Protocol, Start};
 
 use super::{all_grow_to, builder, create, eventually, name, settled_on};
 use crate::compose::{Length, List, PROTOCOLS};
@@ -25,13 +25,140 @@ async fn three(protocol: Protocol) -> Cluster<List> {
 #[tokio::test(start_paused = true)]
 async fn a_node_can_stop_only_if_the_others_can_store() {
     for (protocol, (fault, cause)) in PROTOCOLS.into_iter().zip(FAULTS) {
-        let cluster = three(protocol).await;
+        let mut cluster = three(protocol).await;
         let admin = cluster.remote().admin();
         admin.can_stop(&[3]).await.unwrap();
         fault(cluster.storage(1));
         assert_says(admin.can_stop(&[3]).await.unwrap_err(), cause);
         assert_says(format!("{:?}", cluster.node(1).admin().details().await.unwrap()), cause);
         admin.can_stop(&[2]).await.unwrap();
+        replace(&mut cluster, 1).await;
+        admin.can_stop(&[3]).await.unwrap();
+    }
+}
+
+/// Follows "Replace a node" in the manual.
+async fn replace(cluster: &mut Cluster<List>, at: usize) {
+    let (admin, id) = (cluster.remote().admin(), cluster.node(at).identity().id.get());
+    eventually(async || admin.can_stop(&[id]).await.is_ok()).await;
+    cluster.wipe(at);
+    soon(cluster.restart(at)).await.unwrap();
+    eventually(async || cluster.node(at).check_ready().await.is_ok()).await;
+}
+
+/// Gives the default group and `groups` others one command each, and fills the disks of all `nodes`.
+async fn filled(nodes: usize, groups: usize, protocol: Protocol) -> (Cluster<List>, Vec<Client<List>>) {
+    let cluster = simulate(nodes, move |it| builder(it).options(|it| it.protocol = protocol)).await;
+    let mut clients = create(&cluster.remote().groups(), groups).await;
+    clients.push(cluster.remote().client());
+    clients[groups].call(&0).await.unwrap();
+    (0..nodes).for_each(|at| cluster.storage(at).set_full(true));
+    pass(10 * SECOND).await;
+    for client in &clients {
+        assert_says(client.call(&0).await.unwrap_err(), "full");
+    }
+    (cluster, clients)
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn all_disks_fill_and_each_node_is_replaced() {
+    for (protocol, nodes) in PROTOCOLS.into_iter().flat_map(|it| [(it, 3), (it, 5)]) {
+        let (mut cluster, clients) = filled(nodes, 4, protocol).await;
+        for at in 0..nodes {
+            replace(&mut cluster, at).await;
+        }
+        all_grow_to(&clients, 2).await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn all_disks_fill_and_each_node_is_replaced_under_a_new_name() {
+    for protocol in PROTOCOLS {
+        let (cluster, _) = filled(3, 2, protocol).await;
+        let mut nodes = Vec::new();
+        for old in 1..=3 {
+            let new = builder(MemoryStorage::new()).options(|it| it.protocol = protocol);
+            let new = new.network(cluster.network(0).host()).listen(format!("127.0.0.1:{}", 7003 + old));
+            let new = soon(new.start(Start::join(["127.0.0.1:7003"]))).await.unwrap();
+            eventually(async || new.check_ready().await.is_ok()).await;
+            eventually(async || new.admin().can_stop(&[old]).await.is_ok()).await;
+            new.admin().remove(old).await.unwrap();
+            nodes.push(new);
+        }
+        let open = async |at| nodes[0].groups().open(&name(at)).await.unwrap();
+        all_grow_to(&[nodes[0].client(), open(0).await, open(1).await], 2).await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn full_disks_excuse_no_stop_or_removal_that_makes_things_worse() {
+    let damage: (Fault, _) = (|it| it.set_log_damaged(true), "damaged");
+    for (protocol, (fault, cause)) in PROTOCOLS.into_iter().zip([FAULTS[1], damage]) {
+        let (cluster, _) = filled(3, 0, protocol).await;
+        let admin = cluster.remote().admin();
+        admin.transfer(Some(1)).await.unwrap();
+        fault(cluster.storage(1));
+        assert_says(admin.can_stop(&[3]).await.unwrap_err(), cause);
+        assert_says(admin.remove(3).await.unwrap_err(), cause);
+        admin.can_stop(&[2]).await.unwrap();
+        admin.remove(2).await.unwrap();
+        admin.remove(3).await.unwrap();
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn the_only_node_with_room_can_stop_unless_a_group_writes_through_it() {
+    for (protocol, groups) in PROTOCOLS.into_iter().zip([0, 1]) {
+        let (cluster, clients) = filled(3, groups, protocol).await;
+        cluster.storage(0).set_full(false);
+        pass(10 * SECOND).await;
+        all_grow_to(&clients[..groups], 2).await;
+        assert_eq!(cluster.remote().admin().can_stop(&[1]).await.is_ok(), groups == 0);
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_node_is_promoted_and_leads_once_its_disk_has_room() {
+    for protocol in PROTOCOLS {
+        let hosts =
+            Hosts::in_memory(&synod::testing::MemoryNetwork::seeded(1), move |it| it.protocol = protocol);
+        let voter = hosts.start::<List>(0, Start::Bootstrap).await;
+        let learner = hosts.builder(1, List::default()).options(|it| it.votes = false);
+        let (learner, admin) = (learner.start(hosts.entry(1)).await.unwrap(), voter.admin());
+        for is_transfer in [false, true] {
+            let ask =
+                async || if is_transfer { admin.transfer(Some(2)).await } else { admin.promote(2).await };
+            hosts.memories[1].set_full(true);
+            assert_says(ask().await.unwrap_err(), "disk is full");
+            hosts.memories[1].set_full(false);
+            ask().await.unwrap();
+        }
+        eventually(async || learner.call(&0).await.is_ok()).await;
+        assert_eq!(learner.status().leader, Some(2));
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_node_can_stop_once_the_voter_that_was_down_runs_and_its_only_copies_have_moved() {
+    for protocol in PROTOCOLS {
+        let mut cluster = three(protocol).await;
+        let (admin, groups) = (cluster.remote().admin(), cluster.remote().groups());
+        let alone = groups.create("alone", GroupSpec::new("list").replicas(1)).await.unwrap();
+        let id = alone.replicas[0].node.unwrap();
+        let other = usize::try_from(id % 3).unwrap();
+        cluster.crash(other);
+        assert_says(admin.can_stop(&[id]).await.unwrap_err(), "for its quorum");
+        cluster.restart(other).await.unwrap();
+        pass(5 * SECOND).await;
+        assert_says(admin.can_stop(&[id]).await.unwrap_err(), "last good copy");
+        groups.drain(id).await.unwrap();
+        admin.can_stop(&[id]).await.unwrap();
     }
 }
 
@@ -84,6 +211,9 @@ async fn a_node_cannot_stop_while_it_alone_reaches_the_others() {
     cluster.network(1).reject(cluster.network(2));
     pass(SECOND).await;
     assert_says(cluster.remote().admin().can_stop(&[1]).await.unwrap_err(), "reach each other");
+    cluster.remote().admin().can_stop(&[2]).await.unwrap();
+    cluster.network(1).heal();
+    eventually(async || cluster.remote().admin().can_stop(&[1]).await.is_ok()).await;
 }
 
 #[synod_slow::slow]
