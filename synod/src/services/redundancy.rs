@@ -179,7 +179,7 @@ impl Surveyor {
         self.require_health(&survey.census, &nodes).await.map(|()| Response::Done(Bytes::new()))
     }
 
-    /// Gives all members a checkup. The nodes must be able to return, and the others to take writes without them.
+    /// Gives all members a checkup. No group may do worse without the nodes, and they must be able to return.
     async fn require_health(&self, census: &Census, nodes: &[NodeId]) -> Result<(), Response> {
         let depth = Depth::Checkup { committed: self.group.handle.status().commit_index.get() };
         let ask =
@@ -190,14 +190,17 @@ impl Surveyor {
             sleep(self.group.election_timeout).await;
             reports = ask().await;
         }
-        if let Some((node, cause)) =
-            nodes.iter().find_map(|it| Some((it, reports.of(*it, DEFAULT_GROUP)?.restart?)))
-        {
-            return Err(Response::Refused(format!("on node {node}, {cause}")));
+        if let Some((group, shortfall)) = census.shortfall(nodes, &reports) {
+            return Err(Need::new(group, nodes, Reason::Writes(shortfall)).into());
         }
-        census
-            .shortfall(nodes, &reports)
-            .map_or(Ok(()), |(group, it)| Err(Need::new(group, nodes, Reason::Writes(it)).into()))
+        // This comes last, because only the operator knows which files the next start will read.
+        match nodes.iter().find_map(|it| Some((it, reports.of(*it, DEFAULT_GROUP)?.restart?))) {
+            Some((node, cause)) => Err(Response::Refused(format!(
+                "on node {node}, {cause}. All groups can do without it, so if its configuration now names \
+                 other, working files, restart the node anyway"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Refuses a drain if only stalled voters of a group would remain. They would pass the leadership around instead of serving.

@@ -268,7 +268,50 @@ async fn a_node_that_has_refused_its_renewed_certificate_cannot_stop() {
     assert_says(nodes[0].admin().can_stop(&[3]).await.unwrap_err(), "certificate");
     nodes[0].admin().can_stop(&[2]).await.unwrap();
     nodes[2].stop().await;
-    assert_says(start(2, expired).await.check_ready().await.unwrap_err(), "node-2-peer.pem");
+    nodes[2] = start(2, expired).await;
+    assert_says(nodes[2].check_ready().await.unwrap_err(), "node-2-peer.pem");
+
+    pki.tls("node-2", Role::Peer);
+    let wait = Wait::DEFAULT.every(Duration::from_secs(1));
+    wait.until_async(async || nodes[2].check_ready().await.is_ok()).await;
+    nodes[0].admin().can_stop(&[3]).await.unwrap();
+}
+
+#[cfg(unix)]
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn the_refusal_after_a_secret_has_moved_names_the_way_on() {
+    let (pki, hosts, mut nodes) = (Pki::new(), Hosts::in_memory(&MemoryNetwork::new(), |_| ()), Vec::new());
+    let [old, new] = ["secret", "moved"].map(|it| pki.files.path().join(it));
+    let start = async |at, path| {
+        let builder = hosts.builder(at, Sum(0)).tls(Tls::from_secret_file(path).unwrap());
+        soon(builder.start(hosts.entry(at))).await.unwrap()
+    };
+    pki.secret();
+    for at in 0..3 {
+        nodes.push(start(at, &old).await);
+    }
+    std::fs::rename(&old, &new).unwrap();
+    // The advice to restart must not hide another reason to refuse.
+    hosts.memories[1].set_full(true);
+    assert_says(nodes[0].admin().can_stop(&[3]).await.unwrap_err(), "disk is full");
+    hosts.memories[1].set_full(false);
+    for (at, id) in (0..3).zip(1..) {
+        let refusal = nodes[at].admin().can_stop(&[id]).await.unwrap_err();
+        if at == 0 {
+            assert_says(refusal, "restart the node anyway");
+        } else {
+            assert_says(refusal, "link the old paths");
+            std::os::unix::fs::symlink(&new, &old).unwrap();
+            nodes[at].admin().can_stop(&[id]).await.unwrap();
+            std::fs::remove_file(&old).unwrap();
+        }
+        nodes[at].stop().await;
+        nodes[at] = start(at, &new).await;
+        pass(Duration::from_secs(5)).await;
+        assert_eq!(nodes[at].call(&1).await, Ok(id));
+        nodes[at].admin().can_stop(&[id]).await.unwrap();
+    }
 }
 
 #[synod_slow::slow]
@@ -295,7 +338,11 @@ async fn a_node_that_only_its_open_connections_keep_in_the_cluster_cannot_stop()
     // Certificates expire in real time. Then let the idle connections close.
     Wait::DEFAULT.until(|| all[2].flaw().is_some());
     pass(Duration::from_secs(120)).await;
-    assert_says(nodes[0].admin().can_stop(&[nodes[2].identity().id.get()]).await.unwrap_err(), "certificate");
+    let can_stop = async || nodes[0].admin().can_stop(&[nodes[2].identity().id.get()]).await;
+    assert_says(can_stop().await.unwrap_err(), "certificate");
+    pki.tls("node-2", Role::Peer);
+    pass(Duration::from_secs(10)).await;
+    can_stop().await.unwrap();
 }
 
 /// A host that is so busy that each TLS handshake takes six seconds.
