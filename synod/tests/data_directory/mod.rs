@@ -1,6 +1,7 @@
 //! What nodes do with their data directories: foreign files, damage, full disks, restored backups and later versions.
 #![cfg(all(feature = "paxos", feature = "registers"))]
 
+mod advice;
 mod copies;
 mod files;
 mod garbage;
