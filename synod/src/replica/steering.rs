@@ -106,7 +106,7 @@ impl Steering<'_> {
         self.command(Command::Transfer(to)).await
     }
 
-    /// Fails unless the new voters answer right now, and [do no worse](Reports::check). The protocol considers
+    /// Fails unless the new voters answer now, and [do no worse](Reports::check). The protocol considers
     /// a member alive until two election timeouts after its last message. A change that soon after a crash
     /// could leave no quorum, and no further change could repair that.
     async fn check_quorum(&self, change: &Change) -> Result<(), OperationError> {
