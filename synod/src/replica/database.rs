@@ -95,7 +95,7 @@ impl Unchecked {
             content.applied == LogIndex::ZERO || (content.owner.is_some() && !expected.is_joining);
         let claimed = this.claim(if is_recovery { owner.recovering() } else { owner }, expected)?;
         if stays_marked {
-            directory.record.set_database_marked()?;
+            directory.record.renew_database_mark()?;
         }
         Ok(claimed)
     }

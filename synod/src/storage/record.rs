@@ -249,6 +249,16 @@ impl NodeRecord {
         self.set(DATABASE, Some(&self.identity.incarnation.get()))
     }
 
+    /// The same, but a full disk only lifts the requirement until the next start. The record grows with the
+    /// incarnation, so it can't always be overwritten.
+    pub(crate) fn renew_database_mark(&mut self) -> Result<(), StoreError> {
+        match self.set_database_marked() {
+            Err(StoreError::Full) => tracing::warn!("no space to record that the database names its owner"),
+            done => done?,
+        }
+        Ok(())
+    }
+
     /// Which release has applied the commands of earlier clients. `None` until this release has run an application here.
     pub(crate) fn legacy(&self) -> Result<Option<Legacy>, StoreError> {
         self.identity.get(LEGACY)
@@ -268,7 +278,7 @@ impl NodeRecord {
         let was_marked =
             self.identity.get(DATABASE)? == Some(self.identity.incarnation.get().wrapping_sub(1));
         self.save()?;
-        if was_marked { self.set_database_marked() } else { Ok(()) }
+        if was_marked { self.renew_database_mark() } else { Ok(()) }
     }
 
     /// Sets or clears a record. Writes nothing if the value is unchanged.

@@ -75,7 +75,8 @@ impl Files {
             }
             quarantine::remove(&[damage.file])?;
         }
-        self.store.set(name, &value)?;
+        // Each start stores its incarnation, also on a disk without a free byte.
+        self.store.set_or_overwrite(name, &value)?;
         self.values.insert(name.to_owned(), Some(value));
         Ok(())
     }

@@ -86,10 +86,7 @@ impl Database {
         std::fs::create_dir_all(directory)?;
         let directory = std::path::absolute(directory)?;
         let (path, temporary_files) = (directory.join(FILE), TemporaryFiles::offer(&directory)?);
-        let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
-            | OpenFlags::SQLITE_OPEN_CREATE
-            | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        let this = Self::new(Connection::open_with_flags(&path, flags)?, path, options, condition)?;
+        let this = Self::new(connect(&path)?, path, options, condition)?;
         let mut this = Self { _temporary_files: temporary_files, ..this };
         let is_empty = this.check_format()?;
         let connection = &this.tx.connection;
@@ -437,6 +434,24 @@ impl Database {
             Ok(()) => error,
             Err(second) => error.into_local().during(format_args!("can't roll back ({second}) after")),
         }
+    }
+}
+
+/// Opens the file. If the disk has no room for the index of the write-ahead log, SQLite keeps that in memory.
+/// Our readers share it, but other processes are then locked out.
+fn connect(path: &Path) -> rusqlite::Result<Connection> {
+    let flags =
+        OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    let connection = Connection::open_with_flags(path, flags)?;
+    connection.busy_timeout(BUSY_TIMEOUT)?;
+    match connection.query_row("PRAGMA schema_version", [], |_| Ok(())) {
+        Err(rusqlite::Error::SqliteFailure(error, _))
+            if cfg!(unix) && error.extended_code == rusqlite::ffi::SQLITE_IOERR_SHMSIZE =>
+        {
+            drop(connection);
+            Connection::open_with_flags_and_vfs(path, flags, "unix-excl")
+        }
+        read => read.map(|()| connection),
     }
 }
 

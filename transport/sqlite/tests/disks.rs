@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use synod::testing::MemoryNetwork;
-use synod::{CallError, Client, Node, Replica};
+use synod::{App, CallError, Client, DataDirectory, LockTable, Node, Protocol, Replica};
 use synod_kit::output;
+use synod_sqlite::rusqlite::{Connection, OpenFlags};
 
 use crate::groups::{Db, GROUPS, Select, open, until};
 use crate::nodes::{Hosts, set_timeouts};
@@ -41,6 +42,20 @@ fn fill(disk: &Path) {
     let excess = (report.trim().parse::<usize>().unwrap() * 4096).saturating_sub(6 << 20);
     let mut ballast = File::options().create(true).append(true).open(disk.join("ballast")).unwrap();
     ballast.write_all(&vec![1; excess]).unwrap();
+}
+
+fn take_each_byte(ballast: &Path) {
+    let mut ballast = File::options().create(true).append(true).open(ballast).unwrap();
+    std::io::copy(&mut std::io::repeat(1), &mut ballast).unwrap_err();
+}
+
+/// Whether a database on this disk has applied an insertion. A new one needs space to open.
+fn has_rows(disk: usize) -> bool {
+    let databases = std::fs::read_dir(format!("/dev/shm/{disk}/data/replica-state"));
+    databases.into_iter().flatten().flatten().any(|it| {
+        Connection::open_with_flags(it.path().join("state.sqlite"), OpenFlags::SQLITE_OPEN_READ_ONLY)
+            .is_ok_and(|it| it.query_row("SELECT 1 FROM t", [], |_| Ok(())).is_ok())
+    })
 }
 
 struct Cluster {
@@ -150,4 +165,108 @@ async fn a_command_that_outgrows_the_disks_is_refused() {
         assert_eq!(call("SELECT count(*) FROM t").await.unwrap(), "1010");
         cluster.stop().await;
     }
+}
+
+/// Restarts the last of three nodes again and again, while another file takes each byte that the node frees.
+/// The default group runs `new`, and another group has a database.
+async fn restart_without_a_free_byte<A: App>(new: fn() -> A, stays_ready: bool) {
+    for (protocol, disk) in [(Protocol::Raft, 0), (Protocol::Paxos, 3)] {
+        let hosts = Hosts::in_memory(&MemoryNetwork::new(), move |it| it.protocol = protocol);
+        let path = |at: usize, name| PathBuf::from(format!("/dev/shm/{}/{name}", disk + at));
+        let start = async |at| {
+            let builder = hosts.builder_in(path(at, "data").into(), at, new());
+            builder.group_kind("sql", app::<Plain>).start(hosts.entry(at)).await.unwrap()
+        };
+        // The record of the database's owner grows by a byte with the 128th start.
+        (0..125).for_each(|_| drop(DataDirectory::open(path(2, "data")).unwrap()));
+        let mut nodes = [start(0).await, start(1).await, start(2).await];
+        let (client, admin) = (open::<Plain>(&hosts, Some("other")).await, nodes[0].admin());
+        let insert = async || client.call(&script(&["INSERT INTO t (v) VALUES (random())"])).await.unwrap();
+        let count = async |node: &Node<Replica<A>>| {
+            until(async || node.check_ready().await.is_ok()).await;
+            until(async || admin.redundancy().await.unwrap().at_risk.is_empty()).await;
+            let group = node.groups().open::<Db<Plain>>("other").await.unwrap();
+            group.ask(&Select("SELECT count(*) FROM t".into())).await.unwrap().unwrap()
+        };
+        insert().await;
+        until(async || has_rows(disk + 2)).await;
+        assert_eq!(count(&nodes[2]).await, "1");
+        for round in 0..4 {
+            println!("{protocol:?}, round {round}");
+            until(async || admin.can_stop(&[3]).await.is_ok()).await;
+            nodes[2].stop().await;
+            take_each_byte(&path(2, "ballast"));
+            nodes[2] = start(2).await;
+            nodes[0].registers().set("key", "value").await.unwrap();
+            let committed = nodes[0].status().committed;
+            until(async || nodes[2].status().committed >= committed).await;
+            if round >= 2 {
+                // This stalls the replica, because its database can't grow.
+                insert().await;
+            } else if stays_ready {
+                assert_eq!(count(&nodes[2]).await, "1");
+            }
+        }
+        std::fs::remove_file(path(2, "ballast")).unwrap();
+        assert_eq!(count(&nodes[2]).await, "3");
+        until(async || admin.can_stop(&[2]).await.is_ok()).await;
+        nodes[1].stop().await;
+        insert().await;
+        admin.snapshot(3).await.unwrap();
+        tokio::join!(nodes[0].stop(), nodes[2].stop());
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_node_without_a_free_byte_returns_after_each_restart() {
+    if is_inside() {
+        restart_without_a_free_byte(LockTable::default, true).await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_default_group_in_sqlite_without_a_free_byte_stores_its_log_and_applies_it_later() {
+    if is_inside() {
+        restart_without_a_free_byte(app::<Plain>, false).await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_group_that_full_disks_have_stalled_everywhere_moves_to_the_replacements() {
+    if !is_inside() {
+        return;
+    }
+    let hosts = Hosts::in_memory(&MemoryNetwork::new(), |_| ());
+    let start = async |disk: usize| {
+        let builder =
+            hosts.builder_in(format!("/dev/shm/{disk}/data").into(), disk % 3, LockTable::default());
+        builder.group_kind("sql", app::<Plain>).bootstrap(&hosts.addresses[..3]).await.unwrap()
+    };
+    let mut nodes = <[_; 3]>::from(tokio::join!(start(0), start(1), start(2)));
+    let (client, admin) = (open::<Plain>(&hosts, Some("other")).await, hosts.remote(3).admin());
+    client.call(&script(&["INSERT INTO t (v) VALUES (1), (2)"])).await.unwrap();
+    until(async || (0..3).all(has_rows)).await;
+    // After a stop, a database has no write-ahead log whose space it could reuse.
+    for (at, node) in nodes.iter_mut().enumerate() {
+        node.stop().await;
+        take_each_byte(format!("/dev/shm/{at}/ballast").as_ref());
+        *node = start(at).await;
+    }
+    until(async || admin.redundancy().await.unwrap().at_risk.is_empty()).await;
+    let impatient = client.clone().with_timeout(std::time::Duration::from_secs(3));
+    println!("{}", impatient.call(&script(&["DELETE FROM t WHERE v = 2"])).await.unwrap_err());
+    for node in &nodes {
+        until(async || node.admin().details().await.unwrap().stall.is_some()).await;
+    }
+    for (at, node) in nodes.iter_mut().enumerate() {
+        println!("replacing node {at}");
+        until(async || admin.can_stop(&[node.identity().id.get()]).await.is_ok()).await;
+        node.stop().await;
+        *node = start(3 + at).await;
+        until(async || node.check_ready().await.is_ok()).await;
+    }
+    assert_eq!(client.call(&script(&["SELECT min(v) FROM t"])).await.unwrap(), "1");
 }

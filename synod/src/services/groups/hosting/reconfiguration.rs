@@ -70,11 +70,17 @@ pub(super) async fn run(host: Arc<GroupHost>, moving: Moving) {
 /// Takes all steps that are possible now, and tells the catalog what is done. Returns false after a transfer that has failed.
 async fn reconfigure(host: &GroupHost, replica: &GroupReplica) -> bool {
     let (group, changes) = (replica.key.group(), &host.default.changes);
-    // A stalled replica leads only for a moment, and might remove the last replica that applies commands.
-    while replica.local.handle.status().stalled.is_none() {
+    loop {
         let (record, seats) =
             host.catalog.read(|it| (it.groups.get(&group).cloned(), seats(host, it, group)));
         let Some(record) = record else { break };
+        if replica.local.handle.status().stalled.is_some() {
+            let leaving =
+                Vec::from_iter(record.replicas.iter().filter(|it| !it.stays()).map(|it| id(it.member)));
+            if !may_move_stalled(host, group, seats.nodes_of(&leaving)).await {
+                break;
+            }
+        }
         let preferred = seats.nodes.get(&id(record.leader)).copied();
         let (steering, begun) = (changes.steer(&replica.local, seats), Instant::now());
         let outcome = match steering.plan(|_| Ok(goal(&record.replicas))) {
@@ -95,6 +101,17 @@ async fn reconfigure(host: &GroupHost, replica: &GroupReplica) -> bool {
         return outcome != Err(OperationError::Busy) || begun.elapsed() < host.election_timeout;
     }
     true
+}
+
+/// A stalled leader must not remove the last replica that applies commands. But a group that is stalled by
+/// full disks must be able to move to a node with room.
+async fn may_move_stalled(host: &GroupHost, group: u64, mut leaving: BTreeSet<NodeId>) -> bool {
+    if !host.default.space.is_full(host.default.store.0) {
+        return false;
+    }
+    leaving.retain(|node| host.is_connected(node.get()));
+    let reports = host.default.changes.reports(leaving.clone(), Depth::Recent).await;
+    leaving.iter().all(|node| reports.of(*node, group).is_some_and(|it| it.apply.is_some()))
 }
 
 async fn report(host: &GroupHost, group: u64, record: &CatalogEntry, members: &Configuration) {
