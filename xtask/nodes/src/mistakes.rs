@@ -2,7 +2,7 @@
 //!
 //! That may lose data or the quorum. These things must hold nevertheless:
 //!
-//! - Whenever `can-stop` permits it, the cluster takes writes without that node.
+//! - Whenever `can-stop` permits it, each group that took writes still does without that node.
 //! - A cluster stops for a later restore or recovery on the host of a current member, and for no other.
 //!
 //! Before the first mistake, the cluster must also survive a [`harmless`] event.
@@ -44,6 +44,8 @@ pub(crate) struct Setup {
     /// For each host, the volume or the directory below it, whichever is hidden.
     hidden: [MemoryStorage; HOSTS],
     decisions: Decisions,
+    /// Whether any disk has filled or hung in this run.
+    had_disk_fault: bool,
 }
 
 pub(crate) async fn simulate(seed: u64) -> Result<Report> {
@@ -53,6 +55,7 @@ pub(crate) async fn simulate(seed: u64) -> Result<Report> {
         has_group: seed % 4 < 2,
         hidden: Default::default(),
         decisions: Decisions::default(),
+        had_disk_fault: false,
     };
     let mut site = Site::new(seed, HOSTS, ELECTION_TIMEOUT / 5, |_, _, _| (setup, list()));
     let directory = tempfile::tempdir()?;
@@ -99,6 +102,7 @@ impl Site {
         let decided = |it: Recovered| {
             decisions.lock().push(Decision { cluster: it.place.cluster, host: at, guests: BTreeSet::new() });
         };
+        self.setup.had_disk_fault |= matches!(step, Step::FillDisk | Step::HangDisk);
         match step {
             Step::Stop => return self.stop_if_permitted(at).await,
             Step::Kill => self.host(at).crash(),
@@ -163,10 +167,13 @@ impl Site {
             return Ok(());
         }
         self.history.lock().count("stops that were permitted");
-        // A group that had no quorum before and has no voter here is no reason to refuse.
+        // A group that takes no writes anyway is no reason to refuse. Its leader may learn of full disks late.
+        if self.setup.had_disk_fault {
+            sleep(ELECTION_TIMEOUT * 6).await;
+        }
         let mut working = Vec::new();
         for group in [None].into_iter().chain(self.setup.has_group.then_some(Some(GROUP))) {
-            if group.is_none() && node.members().votes(id)
+            if group.is_none() && node.members().votes(id) && !self.setup.had_disk_fault
                 || self.write(cluster, group, PATIENCE).await.is_ok()
             {
                 working.push(group);

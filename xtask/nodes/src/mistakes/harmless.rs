@@ -79,6 +79,8 @@ impl Site {
         for at in 0..VOTERS {
             self.require_ready(at).await?;
         }
+        let (id, admin) = (self.id(0).await?, self.admin());
+        eventually(async || Ok(admin.can_stop(&[id]).await?)).await?;
         self.hosts.iter().for_each(|it| it.storage.set_full(false));
         Ok(())
     }
