@@ -108,7 +108,9 @@ pub(super) async fn enter(
     bound.list.clone_from(&peers);
     let (stored, store) = (stored?, directory.record.store().0);
     if directory.record.node_identity.is_some() || stored.is_some() {
-        let has_joined = directory.record.node_identity.is_some_and(|it| it.id != FIRST);
+        let read = move || StoredPeers::load(&directory.record).map(|it| (it, directory));
+        let (known, directory) = bound.environment.blocking(read).await?;
+        let has_joined = known.is_some_and(|it| !it.others.is_empty() && !it.ids.contains(&FIRST.get()));
         let earlier = names?.remove(&store).flatten();
         Search::new(bound, &responder, store, &peers, progress)?.relocate(earlier, has_joined).await?;
         let directory =

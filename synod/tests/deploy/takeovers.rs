@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use synod::{NodeBuilder, Protocol, Start};
 
-use super::hosts::{Host, PEERS, Starting, assert_formed, assert_refused, assert_waiting, running};
+use super::hosts::{Host, PEERS, Starting, assert_formed, assert_refused, assert_waiting, members, running};
 use super::restores::{backed_up, restore};
 use super::{PROTOCOLS, Sum, SumNode, Total, assert_says, pass, soon};
 
@@ -279,4 +279,20 @@ async fn a_recovered_node_waits_until_the_operator_stops_an_old_node_that_reache
     assert_waiting(&mut recovered).await;
     learner.stop().await;
     assert_eq!(running(recovered).await[0].call(&1).await, Ok(6));
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_recovered_node_that_lists_only_itself_stops_the_old_site_with_or_without_its_name() {
+    for (list, name) in [("db-2:7000", "db-2:7000"), ("10.0.0.3:7000", "none")] {
+        let (mut hosts, old, _) = backed_up(Protocol::Raft).await;
+        cut_uplink(&hosts);
+        hosts[2].crash();
+        hosts[2].builder().recover().await.unwrap();
+        let recovered = soon(hosts[2].builder().bootstrap([list])).await.unwrap();
+        assert_eq!(members(&recovered).await, [(name.to_owned(), true)]);
+        hosts[2].network.heal();
+        assert_stopped(&old[..2]).await;
+        assert_eq!(recovered.call(&1).await, Ok(6));
+    }
 }

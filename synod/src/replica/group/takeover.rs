@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use synod_membership::configuration::Member;
 use synod_tcp::Network;
 use synod_transport::ids::{ClusterId, NodeId};
 use tokio::sync::watch;
@@ -46,11 +47,12 @@ impl DefaultReplica {
     pub(crate) fn replaced_by(&self, other: &Takeover) -> Option<NodeId> {
         let Restoration { cluster, index, .. } = other.restoration;
         let members = self.members();
-        let member = members
-            .iter()
-            .filter(|(_, it)| other.is_at(&self.changes.advertised(it)))
-            .map(|it| it.0)
-            .max()?;
+        // A restored node without a name can only be recognised by the member's last IP address.
+        let is_replaced = |it: &Member| {
+            other.is_at(&self.changes.advertised(it))
+                || is_same(&other.restoration.host, &it.address.to_string())
+        };
+        let member = members.iter().filter(|(_, it)| is_replaced(it)).map(|it| it.0).max()?;
         let has_joined_since =
             self.rivalry.undone.as_ref().is_some_and(|it| it.by == cluster && it.member != member.get());
         let is_later = index > self.changes.version().index.get();
@@ -88,14 +90,14 @@ impl DefaultReplica {
 
     pub(super) fn answer_beacon(&self, beacon: &Beacon) -> Response {
         let name = self.changes.names.of(self.store);
-        let is_claimed =
-            beacon.cluster != self.identity.cluster.0 && beacon.is_for(name.as_deref(), self.address);
+        let is_foreign = beacon.cluster != self.identity.cluster.0;
+        let is_claimed = is_foreign && beacon.is_for(name.as_deref(), self.address);
         // A trial restore of this cluster may have this node in its list.
         let is_related = are_related(ClusterId(beacon.cluster), self.identity.cluster);
         if is_claimed && beacon.has_leader && !is_related && self.is_lone_founder() {
             beacon.others.first().inspect(|sender| self.rivalry.encounter(sender));
         }
-        Response::Done(if is_claimed && self.takeover().is_some() { TAKEN_OVER.into() } else { Bytes::new() })
+        Response::Done(if is_foreign && self.takeover().is_some() { TAKEN_OVER.into() } else { Bytes::new() })
     }
 
     /// Applies the rule for a cluster of release 5a67fd69, and returns a claim that stops it.
