@@ -2,6 +2,7 @@
 
 mod commands;
 mod import;
+mod unused;
 
 use core::ops::RangeInclusive;
 use core::task::{Poll, ready};
@@ -170,6 +171,8 @@ impl Database {
     /// Restores a snapshot, and leaves the transaction open, so that the tables change together with the applied index.
     pub(crate) fn restore(&mut self, input: &mut dyn Read) -> Result<(), Error> {
         self.rollback()?;
+        let Some(start) = self.read_unless_equal(input)? else { return Ok(()) };
+        let input = &mut start.as_slice().chain(input);
         let restored = self.configure(true).and_then(|()| {
             self.limit_file(None)?;
             self.set_math(true)?;
@@ -390,6 +393,9 @@ impl Database {
     fn try_commit(&mut self, applied: u64, notes: &[Note]) -> Result<(), Error> {
         if self.has_lost_commands {
             return Err(Error::local("the commands of this transaction were undone"));
+        }
+        if applied == 0 && self.is_unused_with(notes)? {
+            return Ok(());
         }
         self.begin()?;
         for (key, value) in notes {

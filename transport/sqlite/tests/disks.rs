@@ -9,10 +9,11 @@ use synod::testing::MemoryNetwork;
 use synod::{App, CallError, Client, DataDirectory, LockTable, Node, Protocol, Replica};
 use synod_kit::output;
 use synod_sqlite::rusqlite::{Connection, OpenFlags};
+use synod_transport::service::Service as _;
 
 use crate::groups::{Db, GROUPS, Select, open, until};
-use crate::nodes::{Hosts, set_timeouts};
-use crate::support::{Plain, app, script};
+use crate::nodes::{Hosts, set_timeouts, start_all};
+use crate::support::{Plain, Rig, app, script};
 
 /// Tells a test that it runs in the container.
 const INSIDE: &str = "SYNOD_TEST_CONTAINER";
@@ -49,7 +50,7 @@ fn take_each_byte(ballast: &Path) {
     std::io::copy(&mut std::io::repeat(1), &mut ballast).unwrap_err();
 }
 
-/// Whether a database on this disk has applied an insertion. A new one needs space to open.
+/// Whether a database on this disk has applied an insertion. One that lags would stall once it is full.
 fn has_rows(disk: usize) -> bool {
     let databases = std::fs::read_dir(format!("/dev/shm/{disk}/data/replica-state"));
     databases.into_iter().flatten().flatten().any(|it| {
@@ -269,4 +270,91 @@ async fn a_group_that_full_disks_have_stalled_everywhere_moves_to_the_replacemen
         until(async || node.check_ready().await.is_ok()).await;
     }
     assert_eq!(client.call(&script(&["SELECT min(v) FROM t"])).await.unwrap(), "1");
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_group_that_has_had_no_command_returns_without_a_free_byte() {
+    if !is_inside() {
+        return;
+    }
+    for (has_snapshot, disk) in [(false, 0), (true, 3)] {
+        let hosts = Hosts::in_memory(&MemoryNetwork::new(), |_| ());
+        let path = |at: usize, name| PathBuf::from(format!("/dev/shm/{}/{name}", disk + at));
+        let builder = |at| {
+            hosts
+                .builder_in(path(at, "data").into(), at, LockTable::default())
+                .group_kind("sql", app::<Plain>)
+        };
+        let mut nodes = start_all(3, &builder).await;
+        let (client, admin) = (open::<Plain>(&hosts, Some("other")).await, nodes[0].admin());
+        let serves = async |node: &Node<Replica<LockTable>>| {
+            until(async || node.check_ready().await.is_ok()).await;
+            until(async || admin.redundancy().await.unwrap().at_risk.is_empty()).await;
+            assert_eq!(node.admin().details().await.unwrap().stall, None);
+        };
+        serves(&nodes[2]).await;
+        if has_snapshot {
+            admin.snapshot(3).await.unwrap();
+        }
+        until(async || admin.can_stop(&[3]).await.is_ok()).await;
+        nodes[2].stop().await;
+        take_each_byte(&path(2, "ballast"));
+        nodes[2] = builder(2).start(hosts.entry(2)).await.unwrap();
+        serves(&nodes[2]).await;
+
+        std::fs::remove_file(path(2, "ballast")).unwrap();
+        client.call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.unwrap();
+        until(async || has_rows(disk + 2)).await;
+        for node in &nodes {
+            node.stop().await;
+        }
+    }
+}
+
+#[synod_slow::slow]
+#[test]
+fn a_database_without_a_command_needs_room_only_for_a_snapshot_that_differs() {
+    if !is_inside() {
+        return;
+    }
+    let [own, mut other] = ["/dev/shm/0", "/dev/shm/1"]
+        .map(|disk| Rig::<Plain>::open(app(), tempfile::tempdir_in(disk).unwrap()).unwrap());
+    let (equal, ballast) = (other.snapshot(), Path::new("/dev/shm/0/ballast"));
+    other.run("INSERT INTO t (v) VALUES (7)");
+    drop(own.replica);
+    take_each_byte(ballast);
+    let mut own = Rig::<Plain>::open(app(), own.directory).unwrap();
+    own.replica.restore(&mut equal.as_slice()).unwrap();
+    let refusal = own.replica.restore(&mut other.snapshot().as_slice()).unwrap_err();
+    assert!(refusal.to_string().contains("full"), "{refusal}");
+    std::fs::remove_file(ballast).unwrap();
+    own.replica.restore(&mut other.snapshot().as_slice()).unwrap();
+    assert_eq!(own.query("SELECT v FROM t"), "7");
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_new_node_that_was_refused_for_lack_of_space_starts_once_there_is_room() {
+    if !is_inside() {
+        return;
+    }
+    // The start gets further each time.
+    for (disk, free_bytes) in [0, 16 << 10, 1 << 20].into_iter().enumerate() {
+        let (hosts, mut nodes) = (Hosts::in_memory(&MemoryNetwork::new(), |_| ()), Vec::new());
+        for at in 0..2 {
+            let path = |name| PathBuf::from(format!("/dev/shm/{}/{name}", 2 * disk + at));
+            let start = || hosts.builder_in(path("data").into(), at, app::<Plain>()).start(hosts.entry(at));
+            std::fs::write(path("ballast"), vec![1; (64 << 20) - free_bytes]).unwrap();
+            let refusal = start().await.unwrap_err().to_string();
+            assert!(refusal.contains("space") || refusal.contains("full"), "{free_bytes}: {refusal}");
+            std::fs::remove_file(path("ballast")).unwrap();
+            nodes.push(start().await.unwrap());
+        }
+        nodes[1].call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.unwrap();
+        assert_eq!(nodes[0].members().iter().count(), 2);
+        for node in &nodes {
+            node.stop().await;
+        }
+    }
 }
