@@ -121,6 +121,12 @@ async fn no_empty_cluster_starts_next_to_the_files_that_have_prevented_a_restore
         assert_eq!(texts(&start(&directory, Start::Existing).await).await.len(), 1);
         assert!(!directory.join("synod-restore-failed").exists());
     }
+
+    let directory = data.path().join("given up");
+    restore(&file, &directory.join("old")).unwrap();
+    restore(&file, &directory).unwrap_err();
+    fs::remove_file(directory.join("synod-restore-failed")).unwrap();
+    assert_eq!(texts(&start(&directory, Start::Bootstrap).await).await.len(), 0);
 }
 
 #[tokio::test]

@@ -175,3 +175,15 @@ async fn a_protocol_and_stores_of_ones_own_work_and_are_not_mixed_with_others() 
         plain("3").log_store::<MemLogStore>(|_| Err("no licence".into())).start(join()).await.unwrap_err();
     assert!(broken.to_string().contains("no licence"), "{broken}");
 }
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_node_starts_once_its_custom_store_opens() {
+    let (storage, network) = (synod::MemoryStorage::new(), MemoryNetwork::seeded(0));
+    let builder = || synod::Node::builder(storage.clone(), List::default()).network(network.host());
+    let refused =
+        builder().log_store::<MemLogStore>(|_| Err("no licence".into())).start(Start::Bootstrap).await;
+    assert!(matches!(refused, Err(StartError::Open(_))), "{refused:?}");
+    let node = builder().log_store(|_| Ok(MemLogStore::new())).start(Start::Bootstrap).await.unwrap();
+    assert_eq!(node.call(&7).await, Ok(1));
+}

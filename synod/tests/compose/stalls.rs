@@ -197,8 +197,9 @@ async fn clients(cluster: &Cluster<Sum>) -> [Client<Sum>; 2] {
 #[tokio::test(start_paused = true)]
 async fn the_last_replica_that_applies_commands_may_neither_stop_nor_be_drained_for_its_removal() {
     for (group, name) in ["the default group", "the group \"a\""].into_iter().enumerate() {
-        let cluster = start(3, Protocol::Raft, &[0, 1]).await;
-        assert_eq!(clients(&cluster).await[group].call(&FATAL).await, Ok(13));
+        let mut cluster = start(3, Protocol::Raft, &[0, 1]).await;
+        let client = clients(&cluster).await[group].clone();
+        assert_eq!(client.call(&FATAL).await, Ok(13));
         pass(Duration::from_secs(3)).await;
         let admin = cluster.remote().admin();
         let [stalled, healthy] = [0, 2].map(|at| cluster.node(at).identity().id.get());
@@ -207,6 +208,14 @@ async fn the_last_replica_that_applies_commands_may_neither_stop_nor_be_drained_
             assert_says(refused.unwrap_err(), &format!("{name} needs node {healthy}"));
         }
         assert!(cluster.remote().groups().nodes().await.unwrap().iter().all(|it| !it.is_draining));
+
+        for at in 0..2 {
+            cluster.restart(at).await.unwrap();
+        }
+        pass(Duration::from_secs(10)).await;
+        admin.can_stop(&[healthy]).await.unwrap();
+        cluster.crash(2);
+        assert_eq!(client.call(&1).await, Ok(14));
     }
 }
 
@@ -310,4 +319,18 @@ async fn a_group_that_hangs_everywhere_does_not_keep_a_new_node_unready() {
     };
     until_async(hangs).await;
     until_async(async || node.check_ready().await.is_ok()).await;
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_node_joins_although_its_disk_is_slow_and_another_replica_is_stalled() {
+    let hosts = Hosts::in_memory(&MemoryNetwork::seeded(0), |_| ());
+    let first = hosts.start::<Sum>(0, hosts.entry(0)).await;
+    let broken = hosts.builder(1, Sum { sum: 0, is_broken: true }).start(hosts.entry(1)).await.unwrap();
+    assert_eq!(first.call(&FATAL).await, Ok(13));
+    pass(Duration::from_secs(3)).await;
+    assert_stalled(&broken, "is stalled").await;
+    hosts.memories[2].set_sync_time(Duration::from_millis(100));
+    let joined = hosts.start::<Sum>(2, hosts.entry(2)).await;
+    assert_eq!(soon(joined.read(Consistency::Linearizable, |it| it.sum)).await, Ok(13));
 }

@@ -3,7 +3,9 @@
 use std::fs;
 use std::time::Duration;
 
-use synod::Start;
+use synod::transport::store::StateStore as _;
+use synod::{Start, StartError};
+use synod_wal::FileStateStore;
 
 use super::hosts::Replicas;
 use super::soon;
@@ -135,5 +137,59 @@ async fn a_node_starts_once_its_volume_is_mounted_and_its_protocol_is_set() {
     let other = hosts.builder(2).options(|it| it.protocol = PROTOCOLS[1]);
     assert_says(soon(other.start(Start::Existing)).await.unwrap_err(), "set `protocol`");
     hosts.restart(2).await;
+    assert_whole(&mut hosts).await;
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_directory_that_was_refused_for_its_version_serves_a_program_that_knows_it() {
+    let mut hosts = three(PROTOCOLS[0]).await;
+    let before = hosts.nodes[2].identity();
+    hosts.nodes[2].stop().await;
+    let records = || FileStateStore::open(hosts.site.path("2/identity")).unwrap();
+    let known = records().check_version(u32::MAX).unwrap();
+    records().set("format-version", &(known + 1).to_le_bytes()).unwrap();
+    let refusal = soon(hosts.builder(2).start(Start::Existing)).await.unwrap_err();
+    assert_says(refusal, &format!("version {}", known + 1));
+    // There is no later program to run, so the version changes instead.
+    records().set("format-version", &known.to_le_bytes()).unwrap();
+    hosts.restart(2).await;
+    assert_eq!(hosts.nodes[2].identity(), before);
+    assert_whole(&mut hosts).await;
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn the_only_voter_is_recovered_from_its_snapshot_after_the_loss_of_its_log() {
+    for protocol in PROTOCOLS {
+        let mut hosts = Replicas::start(1, protocol, |_| ()).await;
+        hosts.write(0, 1, 10).await;
+        hosts.nodes[0].handle().snapshot().await.unwrap();
+        hosts.nodes[0].stop().await;
+        fs::remove_dir_all(hosts.site.path("0/log")).unwrap();
+        assert_says(soon(hosts.builder(0).start(Start::Existing)).await.unwrap_err(), "recover the cluster");
+        hosts.builder(0).recover().await.unwrap();
+        hosts.restart(0).await;
+        hosts.write(0, 1, 10).await;
+        hosts.assert_current(0).await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_node_starts_once_its_directory_is_free_and_its_stores_can_be_opened() {
+    let mut hosts = three(PROTOCOLS[0]).await;
+    let (log, aside) = (hosts.site.path("2/log"), hosts.site.path("aside"));
+    let before = hosts.nodes[2].identity();
+    let second = soon(hosts.builder(2).listen("127.0.0.1:8000").start(Start::Existing)).await;
+    assert!(matches!(second, Err(StartError::Files(_))), "{second:?}");
+    hosts.nodes[2].stop().await;
+
+    fs::rename(&log, &aside).and_then(|()| fs::write(&log, "no directory")).unwrap();
+    let refusal = soon(hosts.builder(2).start(Start::Existing)).await.unwrap_err();
+    assert_says(refusal, "a directory that this user can read");
+    fs::remove_file(&log).and_then(|()| fs::rename(&aside, &log)).unwrap();
+    hosts.restart(2).await;
+    assert_eq!(hosts.nodes[2].identity(), before);
     assert_whole(&mut hosts).await;
 }

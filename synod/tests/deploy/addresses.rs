@@ -72,6 +72,14 @@ async fn seeds_of_different_clusters_are_reported_and_nothing_is_written() {
     assert_eq!((first.ask(&Total).await, second.ask(&Total).await), (Ok(0), Ok(0)));
     second.stop().await;
     assert_eq!(client.call(&1).await, Ok(1));
+
+    let join = |seeds: Vec<String>| {
+        soon(builder(&MemoryStorage::new()).network(network.host()).start(Start::join(seeds)))
+    };
+    let member = join(vec![first.address().to_string()]).await.unwrap();
+    let seeds = [&first, &member].map(|it| it.address().to_string());
+    assert_eq!(Remote::connect_on(network.host(), &seeds).client::<Sum>().call(&1).await, Ok(2));
+    assert_eq!(join(seeds.to_vec()).await.unwrap().call(&1).await, Ok(3));
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,4 +123,16 @@ async fn calls_on_a_node_that_has_failed_end_at_once() {
     assert_says(node.ask(&Total).await.unwrap_err(), "stopped");
     assert_says(node.locks().lock("a").await.unwrap_err(), "stopped");
     assert_eq!(begun.elapsed(), Duration::ZERO);
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_node_that_was_given_only_itself_joins_once_its_seeds_also_name_a_member() {
+    let (network, storage) = (MemoryNetwork::seeded(0), MemoryStorage::new());
+    let first = builder(&MemoryStorage::new()).network(network.host()).listen("localhost:7001");
+    let _first = first.start(Start::Bootstrap).await.unwrap();
+    let node = || builder(&storage).network(network.host()).listen("localhost:7000");
+    assert_says(soon(node().start(Start::join(["localhost:7000"]))).await.unwrap_err(), "is this one");
+    let joined = soon(node().start(Start::join(["localhost:7000", "localhost:7001"]))).await.unwrap();
+    assert_eq!(joined.call(&1).await, Ok(1));
 }

@@ -102,6 +102,11 @@ async fn a_node_says_that_its_cluster_has_outgrown_its_list() {
     pass(Duration::from_secs(1)).await;
     assert_says(details(&first).await, "join_only");
     assert!(!details(&second).await.contains("join_only"));
+
+    first.stop().await;
+    let first = soon(hosts[0].builder().options(|it| it.join_only = true).bootstrap(FIRST)).await.unwrap();
+    pass(MINUTE).await;
+    assert!(!details(&first).await.contains("join_only"));
 }
 
 #[synod_slow::slow]
@@ -189,11 +194,13 @@ async fn a_list_with_the_port_of_a_web_server_fails_at_once() {
             open.push(stream);
         }
     });
-    let builder = Node::builder(synod::MemoryStorage::new(), super::Sum(0)).listen(own);
+    let storage = synod::MemoryStorage::new();
+    let builder = || Node::builder(storage.clone(), super::Sum(0)).listen(own);
     assert_says(
-        soon(builder.bootstrap(list.map(|it| it.to_string()))).await.unwrap_err(),
+        soon(builder().bootstrap(list.map(|it| it.to_string()))).await.unwrap_err(),
         "correct the list",
     );
+    assert_eq!(soon(builder().bootstrap([own.to_string()])).await.unwrap().call(&1).await, Ok(1));
 }
 
 #[synod_slow::slow]

@@ -103,6 +103,11 @@ async fn wrong_credentials_are_refused_at_once_with_the_cause_and_change_nothing
         assert_says(soon(joiner.start(Start::join(&seeds))).await.unwrap_err(), expected);
     }
     assert_eq!((node.status().committed, node.members().iter().count()), (before, 1));
+
+    let client = Remote::connect_tls(pki.tls("expired", Role::Peer), &seeds).client::<Sum>();
+    assert_eq!(client.call(&1).await, Ok(1));
+    let joiner = builder(&MemoryStorage::new()).tls(pki.tls("wrong-ca", Role::Peer));
+    assert_eq!(soon(joiner.start(Start::join(&seeds))).await.unwrap().call(&1).await, Ok(2));
 }
 
 #[synod_slow::slow]
@@ -328,6 +333,10 @@ async fn a_node_that_only_its_open_connections_keep_in_the_cluster_cannot_stop()
     };
     let nodes = futures_util::future::try_join_all((0..3).map(start)).await.unwrap();
     pass(Duration::from_secs(10)).await;
+    // A valid renewal is no obstacle, also after the idle connections have closed.
+    pki.tls("node-2", Role::Peer);
+    pass(Duration::from_secs(120)).await;
+    nodes[0].admin().can_stop(&[nodes[2].identity().id.get()]).await.unwrap();
     pki.issue(
         "node-2",
         Role::Peer,

@@ -89,6 +89,7 @@ async fn a_configured_node_answers_from_the_beginning_of_its_start_until_it_stop
     assert!(matches!(taken, ConfigError::Start(StartError::Http(it)) if it.kind() == ErrorKind::AddrInUse));
     node.stop().await;
     assert!(TcpStream::connect(http).await.is_err());
+    config.serve(Sum(0)).await.unwrap().stop().await;
 }
 
 #[synod_slow::slow]

@@ -334,3 +334,31 @@ async fn a_new_group_avoids_a_node_whose_disk_hangs() {
         assert_ne!(group.replicas[0].node, Some(3));
     }
 }
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_stop_waits_for_a_voter_that_is_far_behind_but_not_for_one_that_lacks_a_few_entries() {
+    for (protocol, missed) in PROTOCOLS.into_iter().flat_map(|it| [(it, 5), (it, 1000)]) {
+        // A follower gets one entry in each round trip.
+        let narrow = move |it: &mut synod::NodeOptions| {
+            (it.protocol, it.consensus.max_batch, it.consensus.max_messages_in_flight) = (protocol, 1, 1);
+        };
+        let cluster = crate::support::simulate_with::<List>(3, narrow).await;
+        let admin = cluster.node(0).admin();
+        cluster.network(1).isolate();
+        for _ in 0..missed {
+            cluster.node(0).call(&0).await.unwrap();
+        }
+        cluster.network(0).set_latency(SECOND / 20);
+        cluster.network(0).heal();
+        assert!(cluster.node(1).status().committed < cluster.node(0).status().committed);
+        if missed > 5 {
+            assert_says(admin.can_stop(&[3]).await.unwrap_err(), "far behind");
+            admin.can_stop(&[2]).await.unwrap();
+            pass(120 * SECOND).await;
+        }
+        admin.can_stop(&[3]).await.unwrap();
+        cluster.node(2).stop().await;
+        cluster.node(1).call(&0).await.unwrap();
+    }
+}

@@ -79,12 +79,17 @@ async fn a_drain_that_has_no_target_says_so_and_loses_nothing() {
 async fn a_removal_that_times_out_says_that_its_node_stays_draining() {
     let cluster = cluster(3).await;
     let groups = cluster.remote().groups();
-    create(&groups, 2).await;
+    let clients = create(&groups, 2).await;
     let failed = cluster.remote().admin().remove(3).await.unwrap_err().to_string();
     assert!(failed.contains("node 3 stays draining") && failed.contains("`synodctl undrain 3`"), "{failed}");
     assert!(groups.nodes().await.unwrap()[2].is_draining);
     groups.undrain(3).await.unwrap();
     assert!(!groups.nodes().await.unwrap()[2].is_draining);
+
+    let new = builder(MemoryStorage::new()).network(cluster.network(0).host()).listen("127.0.0.1:7004");
+    let new = new.start(Start::join(["127.0.0.1:7001"])).await.unwrap();
+    new.admin().remove(3).await.unwrap();
+    all_grow_to(&clients, 2).await;
 }
 
 #[synod_slow::slow]

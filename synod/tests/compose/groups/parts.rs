@@ -104,6 +104,10 @@ async fn a_group_keeps_its_files_and_its_protocol_and_never_runs_without_them() 
     assert_says(node.admin().details().await.unwrap().stall.unwrap(), "group_log_store");
     node.stop().await;
 
+    let node = on_redb(plain(&hosts, 0)).start(Start::Existing).await.unwrap();
+    assert_eq!(open(&node, 2).await[1].call(&0).await, Ok(2));
+    node.stop().await;
+
     std::fs::rename(&file, file.with_extension("bak")).unwrap();
     let node = on_redb(plain(&hosts, 0)).start(Start::Existing).await.unwrap();
     assert!(node.groups().open::<List>(&name(1)).await.unwrap().call(&0).await.is_err());
