@@ -48,7 +48,7 @@ pub(crate) struct Reports(pub(super) BTreeMap<NodeId, Report>);
 pub(crate) enum Shortfall {
     #[error("too few of the others answer")]
     Silent,
-    #[error("on node {0}, {1}; repair or replace that node first")]
+    #[error("on node {0}, {1}; repair that node first, or replace it if it can stop")]
     Unhealthy(NodeId, Cause),
     #[error("the others can't reach each other")]
     Split,

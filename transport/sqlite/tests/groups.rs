@@ -239,7 +239,8 @@ async fn an_endless_query_holds_up_nothing_and_ends_with_its_caller() {
 #[synod_slow::slow]
 #[tokio::test]
 async fn many_endless_queries_hold_up_neither_writes_nor_their_cancellation() {
-    let hosts = hosts();
+    // The queries that one connection starts at once use up a group's share of this limit.
+    let hosts = Hosts::on_disk(&MemoryNetwork::new(), |it| it.groups.max_bytes_in_flight = 144 << 10);
     let _node = start::<Failing>(&hosts, 0).await;
     for (group, count) in GROUPS.into_iter().flat_map(|it| [(it, 20), (it, 2000)]) {
         let client = open::<Failing>(&hosts, group).await;

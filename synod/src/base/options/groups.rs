@@ -13,7 +13,8 @@ pub struct GroupOptions {
     pub threads: usize,
     /// How many threads write, read and receive snapshots. Default 2.
     pub snapshot_threads: usize,
-    /// How many bytes of requests may be in progress. Each request counts as its length plus 1 KiB. One group may use an eighth of the limit. Clients
+    /// How many bytes of commands may be in progress, and as many of queries.
+    /// Each request counts as its length plus 1 KiB. One group may use an eighth of the limit. Clients
     /// retry further requests until their timeout. Default 64 MiB, but at most a sixteenth of the file system.
     pub max_bytes_in_flight: usize,
     /// Once the logs of all groups together exceed this size, the groups with the longest logs take a snapshot. Default 256 MiB, but at most an

@@ -14,6 +14,7 @@ mod controller;
 mod default;
 mod disk;
 mod host;
+mod in_flight;
 pub(crate) mod kind;
 mod label;
 mod manager;
@@ -130,7 +131,7 @@ impl Hosting {
             replicas: Default::default(),
             misplaced: Default::default(),
             may_have_garbage: true.into(),
-            bytes_in_flight: 0.into(),
+            bytes_in_flight: in_flight::InFlight::default(),
             is_disk_full: false.into(),
             has_worked: false.into(),
             redirects: 0.into(),

@@ -157,9 +157,11 @@ async fn a_slow_group_delays_no_other_and_gets_only_its_share() {
     let node = node.start(Start::Bootstrap).await.unwrap();
     let clients = create(&synod::Remote::connect([node.address().to_string()]).groups(), 2).await;
     let (slow, impatient) = (&clients[0], clients[0].clone().with_timeout(Duration::from_secs(2)));
+    let local = node.groups().open::<List>(&name(0)).await.unwrap().with_timeout(Duration::from_secs(2));
     let long = Slow(Duration::from_secs(6));
     let others = async {
-        let flood = join_all((0..600).map(|_| impatient.ask(&Length))).await;
+        // Most remote queries wait in their connection, so it takes local ones to reach the group's limit.
+        let flood = join_all((0..600).flat_map(|_| [impatient.ask(&Length), local.ask(&Length)])).await;
         let is_limited = |error: &CallError| error.to_string().contains("too many requests");
         assert!(flood.iter().any(|it| it.as_ref().is_err_and(is_limited)));
         all_grow_to(&clients[1..], 2).await;

@@ -11,6 +11,7 @@ use synod_mux::Multiplexer;
 use synod_transport::ids::NodeId;
 
 use super::default::DefaultGroup;
+use super::in_flight::InFlight;
 use super::replica::GroupReplica;
 use crate::base::environment::Environment;
 use crate::base::error::groups::GroupError;
@@ -50,7 +51,7 @@ pub(super) struct GroupHost {
     /// Whether a replica has worked, come or gone since the last look for garbage.
     pub(super) may_have_garbage: AtomicBool,
     /// The bytes that the requests in progress count against `max_bytes_in_flight`.
-    pub(super) bytes_in_flight: AtomicUsize,
+    pub(super) bytes_in_flight: InFlight,
     pub(super) is_disk_full: AtomicBool,
     /// Whether a replica may have written to the shared log since the label's generation was last advanced.
     pub(super) has_worked: AtomicBool,

@@ -1,7 +1,7 @@
 //! One replica of a group: its stores, its port and its driver.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use futures_util::FutureExt as _;
@@ -16,6 +16,7 @@ use synod_transport::ids::{ClusterId, Incarnation, Position};
 use synod_transport::replication::Config;
 use synod_transport::store::{SnapshotStore as _, StoreError};
 
+use super::in_flight::InFlight;
 use super::kind::{Kind, Kinds};
 use super::reporter::{Activity, Reporter};
 use crate::base::error::StartError;
@@ -47,7 +48,7 @@ pub(super) struct GroupReplica {
     pub(super) is_active: AtomicBool,
     pub(super) is_preferred: AtomicBool,
     /// The bytes that this replica's requests in progress count against `max_bytes_in_flight`.
-    pub(super) bytes_in_flight: AtomicUsize,
+    pub(super) bytes_in_flight: InFlight,
     /// Only a replica of an SQL application needs these.
     pub(super) queries: OnceLock<QueryPlaces>,
     pub(super) settings: SettingsTurn,
@@ -176,7 +177,7 @@ impl Factory {
             routes,
             is_active: false.into(),
             is_preferred: false.into(),
-            bytes_in_flight: 0.into(),
+            bytes_in_flight: InFlight::default(),
             queries: OnceLock::new(),
             settings: SettingsTurn::default(),
         };

@@ -15,6 +15,7 @@ use synod_transport::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
 use super::host::{GroupHost, reply};
+use super::in_flight::{Counter, InFlight};
 use super::replica::GroupReplica;
 use super::seats::successors;
 use crate::base::metrics::GROUPS_DIVERGED;
@@ -102,7 +103,11 @@ impl GroupHost {
             || self.default.versions.differ()
             || !self.configured(&replica).holds()
             || calls.requests.iter().any(|it| take_fence(it).is_some());
-        let admitted = self.count(replica, calls.requests.iter().map(|it| it.len() + REQUEST_BYTES).sum());
+        let admitted = self.count(
+            replica,
+            InFlight::calls,
+            calls.requests.iter().map(|it| it.len() + REQUEST_BYTES).sum(),
+        );
         if may_wait || !admitted.fits {
             return None;
         }
@@ -135,7 +140,7 @@ impl GroupHost {
         request: Bytes,
     ) -> Result<Response, Response> {
         self.check_call(replica, &request, false)?;
-        let _admitted = self.admit(replica, request.len())?;
+        let _admitted = self.admit(replica, InFlight::calls, request.len())?;
         self.default.space.pace(self.election_timeout).await;
         let fenced = take_fence(&request);
         if self.default.versions.differ() {
@@ -222,7 +227,7 @@ impl GroupHost {
         consistency: Consistency,
         query: Bytes,
     ) -> Result<Response, Response> {
-        let _admitted = self.admit(replica, query.len())?;
+        let _admitted = self.admit(replica, InFlight::queries, query.len())?;
         let places = || replica.queries.get_or_init(|| self.default.queries.sibling());
         let beside = replica.kind.app.is_sql.then(|| (replica.kind.app, places()));
         Ok(Hosted(self, replica).query(consistency, query, beside).await)
@@ -324,9 +329,10 @@ impl GroupHost {
     fn admit<'a>(
         &'a self,
         replica: &'a GroupReplica,
+        counter: Counter,
         len: usize,
     ) -> Result<Admitted<'a, &'a GroupReplica>, Response> {
-        let admitted = self.count(replica, len + REQUEST_BYTES);
+        let admitted = self.count(replica, counter, len + REQUEST_BYTES);
         if admitted.fits || admitted.is_exempt {
             return Ok(admitted);
         }
@@ -334,12 +340,24 @@ impl GroupHost {
         Err(Response::Busy("the group or its node has too many requests in progress".to_owned()))
     }
 
-    fn count<R: Deref<Target = GroupReplica>>(&self, replica: R, cost: usize) -> Admitted<'_, R> {
+    fn count<R: Deref<Target = GroupReplica>>(
+        &self,
+        replica: R,
+        counter: Counter,
+        cost: usize,
+    ) -> Admitted<'_, R> {
         let limit = self.options.max_bytes_in_flight;
-        let own = replica.bytes_in_flight.fetch_add(cost, Relaxed);
-        let all = self.bytes_in_flight.fetch_add(cost, Relaxed);
+        let own = counter(&replica.bytes_in_flight).fetch_add(cost, Relaxed);
+        let all = counter(&self.bytes_in_flight).fetch_add(cost, Relaxed);
         let fits = own + cost <= limit / SHARES && all + cost <= limit;
-        Admitted { host: self, replica, cost, fits, is_exempt: own == 0 && all < limit.saturating_mul(2) }
+        Admitted {
+            host: self,
+            replica,
+            counter,
+            cost,
+            fits,
+            is_exempt: own == 0 && all < limit.saturating_mul(2),
+        }
     }
 }
 
@@ -347,6 +365,7 @@ impl GroupHost {
 struct Admitted<'a, R: Deref<Target = GroupReplica>> {
     host: &'a GroupHost,
     replica: R,
+    counter: Counter,
     cost: usize,
     fits: bool,
     /// Whether it may exceed the limits, as its group's only request.
@@ -361,7 +380,7 @@ impl Admitted<'_, Arc<GroupReplica>> {
 
 impl<R: Deref<Target = GroupReplica>> Drop for Admitted<'_, R> {
     fn drop(&mut self) {
-        self.host.bytes_in_flight.fetch_sub(self.cost, Relaxed);
-        self.replica.bytes_in_flight.fetch_sub(self.cost, Relaxed);
+        (self.counter)(&self.host.bytes_in_flight).fetch_sub(self.cost, Relaxed);
+        (self.counter)(&self.replica.bytes_in_flight).fetch_sub(self.cost, Relaxed);
     }
 }
