@@ -30,7 +30,7 @@ pub(crate) type Ask<'a> = Box<dyn Fn(BTreeSet<NodeId>, Depth) -> BoxFuture<'a, R
 /// A replica that may lead.
 pub(crate) struct Steering<'a> {
     pub(super) replica: &'a LocalReplica,
-    pub(super) seats: Seats,
+    pub(crate) seats: Seats,
     pub(super) ask: Ask<'a>,
 }
 

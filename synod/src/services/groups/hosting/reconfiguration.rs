@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use synod_membership::configuration::Configuration;
+use synod_membership::configuration::{ChangeError, Configuration};
+use synod_replica::internal::steps::Step;
 use synod_replica::internal::view::Plan;
 use synod_transport::ids::NodeId;
 use tokio::time::{Instant, timeout};
@@ -86,6 +87,12 @@ async fn reconfigure(host: &GroupHost, replica: &GroupReplica) -> bool {
         let outcome = match steering.plan(|_| Ok(goal(&record.replicas))) {
             Ok(Plan { based_on, step: Some(step), .. }) => match steering.take(based_on, step).await {
                 Ok(()) => continue,
+                // A node can't send to itself, so a new replica next to this one needs another leader.
+                Err(OperationError::Refused(ChangeError::NotCaughtUp(new)))
+                    if steering.seats.nodes.get(&new) == Some(&host.identity.id) =>
+                {
+                    steering.take(based_on, Step::Resign).await
+                }
                 failure => failure,
             },
             Ok(Plan { members, .. }) => {
@@ -97,6 +104,9 @@ async fn reconfigure(host: &GroupHost, replica: &GroupReplica) -> bool {
             }
             Err(error) => Err(error),
         };
+        if let Err(error) = &outcome {
+            tracing::debug!(group, "a move waits: {error}");
+        }
         // A transfer that has timed out must not be retried at once. All other steps are refused quickly.
         return outcome != Err(OperationError::Busy) || begun.elapsed() < host.election_timeout;
     }
