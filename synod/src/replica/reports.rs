@@ -78,7 +78,10 @@ impl Reports {
                 keeps((now.0, 1), (then.0, 1))?;
             }
         }
-        Ok(())
+        // The leader admits writes while a quorum has room, even if a disk in that quorum hangs.
+        let has_room = |voters| self.quorum(group, voters, &[Cause::DiskFull]);
+        let commits = self.quorum(group, now, BLOCKED).is_ok();
+        if group == DEFAULT_GROUP && commits && has_room(now).is_ok() { has_room(then) } else { Ok(()) }
     }
 
     /// Checks that a majority has none of these problems, and that one voter reaches all of that majority.

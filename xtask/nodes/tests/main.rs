@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_node_check::Simulation::{Groups, Plain, Preference, Timers};
+use synod_node_check::Simulation::{Groups, Mistakes, Plain, Preference, Timers};
 use synod_node_check::{Fault, TIMER_FAULTS, episodes, find, find_with_timers};
 
 #[test]
@@ -30,6 +30,13 @@ fn real_nodes_survive_every_kind_of_episode() {
     }
     let missing: Vec<_> = episodes().filter(|name| !seen.contains_key(name)).collect();
     assert!(missing.is_empty(), "no run had {missing:?}");
+}
+
+#[test]
+fn a_hanging_node_does_not_stop_while_writes_depend_on_its_room() {
+    for seed in [1389, 1390, 1900, 1911, 1931] {
+        assert_eq!(Mistakes.run(seed).err(), None, "seed {seed}");
+    }
 }
 
 #[test]
