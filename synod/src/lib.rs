@@ -7,12 +7,10 @@
 #[cfg(feature = "raft")]
 mod address;
 
-#[cfg(any(feature = "lock-store", feature = "raft"))]
-#[cfg_attr(not(feature = "raft"), allow(dead_code, reason = "nodes use the rest"))]
+#[cfg(feature = "raft")]
 mod base;
 
 #[cfg(any(feature = "lock-store", feature = "raft"))]
-#[cfg_attr(not(feature = "raft"), allow(dead_code, reason = "nodes use the rest"))]
 mod locks;
 
 #[cfg(feature = "raft")]
@@ -54,10 +52,6 @@ pub use api::http;
 pub use api::process;
 #[cfg(feature = "sim")]
 pub use api::sim;
-#[cfg(feature = "lock-store")]
-pub use locks::store as lock_store;
-#[cfg(all(feature = "idgen", any(feature = "lock-store", feature = "raft")))]
-pub use locks::{MachineIds, Snowflakes};
 #[cfg(feature = "membership")]
 pub use standalone::members::{Event, JoinError, MemberOptions, Members, MembersError};
 #[cfg(feature = "registers")]
@@ -68,6 +62,10 @@ pub use synod_clock as clock;
 pub use synod_gossip::{Keys, Unauthenticated};
 #[cfg(feature = "idgen")]
 pub use synod_idgen as idgen;
+#[cfg(feature = "lock-store")]
+pub use synod_locks::store as lock_store;
+#[cfg(all(feature = "idgen", any(feature = "lock-store", feature = "raft")))]
+pub use synod_locks::{MachineIds, Snowflakes};
 #[cfg(any(feature = "membership", feature = "raft"))]
 pub use synod_membership as membership;
 #[cfg(any(feature = "paxos", feature = "registers"))]
@@ -106,8 +104,9 @@ pub use {
 };
 #[cfg(any(feature = "lock-store", feature = "raft"))]
 pub use {
-    locks::{Held, Lock, LockError, LockHolder, LockInfo, LockPage, Locks},
+    locks::Locks,
     synod_lease as lease,
+    synod_locks::{Held, Lock, LockError, LockHolder, LockInfo, LockPage},
 };
 
 /// Tests the examples on these pages.

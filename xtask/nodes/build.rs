@@ -1,4 +1,8 @@
-//! Writes a copy of `synod` that contains the planted faults.
+//! Writes copies of `synod` and `synod-locks` that contain the planted faults.
+
+use std::path::{Path, PathBuf};
+
+use synod_plant::SourceCopy;
 
 #[path = "src/fault.rs"]
 mod fault;
@@ -7,13 +11,20 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let edits = fault::Fault::all_edits();
     let edits: Vec<_> =
         edits.into_iter().map(|it| synod_plant::Edit { fault: fault::FIRST + it.fault, ..it }).collect();
-    synod_plant::SourceCopy { source: "../../synod/src", module: "crate::planted", edits: &edits }
+    let (of_locks, of_synod): (Vec<_>, Vec<_>) =
+        edits.into_iter().partition(|it| it.function.starts_with("lease::"));
+    SourceCopy { source: "../../synod/src", module: "crate::planted", edits: &of_synod }
         .write("planted.rs")?;
+    SourceCopy { source: "../../lease/locks/src", module: "crate::locks", edits: &of_locks }
+        .write("locks.rs")?;
     println!(
-        r#"cargo::rustc-check-cfg=cfg(feature, values("config", "fuzzing", "http", "idgen", "lock-store", "postgres", "redis", "tls"))"#
+        r#"cargo::rustc-check-cfg=cfg(feature, values("config", "fuzzing", "http", "idgen", "lock-store", "store", "tls"))"#
     );
-    let copy = std::path::Path::new(&std::env::var("OUT_DIR")?).join("planted");
-    std::fs::copy("../../synod/src/locks/recipes.md", copy.join("locks/recipes.md"))?;
+    let out = PathBuf::from(std::env::var("OUT_DIR")?);
+    std::fs::copy("../../lease/locks/src/recipes.md", out.join("locks/recipes.md"))?;
+    let copy = out.join("planted");
+    use_copy_of_locks(&out.join("planted.rs"))?;
+    use_copy_of_locks(&copy)?;
     let memory = copy.join("storage/memory.rs");
     std::fs::write(&memory, std::fs::read_to_string(&memory)? + include_str!("src/replicas.rs.in"))?;
     let environment = copy.join("base/environment.rs");
@@ -31,4 +42,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     std::fs::write(&environment, text)?;
     Ok(())
+}
+
+fn use_copy_of_locks(path: &Path) -> std::io::Result<()> {
+    if path.is_dir() {
+        return path.read_dir()?.try_for_each(|entry| use_copy_of_locks(&entry?.path()));
+    }
+    std::fs::write(path, std::fs::read_to_string(path)?.replace("synod_locks::", "crate::locks::"))
 }

@@ -156,7 +156,6 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
 
 fn package(name: &str) -> String {
     match name {
-        "locks" => "synod".to_owned(),
         "interleave" => "synod-kit".to_owned(),
         _ => format!("synod-{name}"),
     }
@@ -256,9 +255,10 @@ mod tests {
 
     #[test]
     fn each_package_gets_its_own_program() {
-        let messages = r#"{"executable":null}{"executable":"/t/synod_wal-1"}{"executable":"/t/synod-2"}"#;
+        let messages =
+            r#"{"executable":null}{"executable":"/t/synod_wal-1"}{"executable":"/t/synod_locks-2"}"#;
         assert_eq!(program(messages, &package("wal")), Some("/t/synod_wal-1".into()));
-        assert_eq!(program(messages, &package("locks")), Some("/t/synod-2".into()));
+        assert_eq!(program(messages, &package("locks")), Some("/t/synod_locks-2".into()));
         assert_eq!(program(messages, &package("tcp")), None);
     }
 

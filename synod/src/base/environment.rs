@@ -5,10 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use synod_lease::holder::Reading;
+use synod_locks::internal::{Simulation, read_clocks};
 use synod_transport::rng::Rng;
 use synod_transport::time::Instant;
-
-use super::clock;
 
 /// The system's wall clock, in microseconds since 1970. It is never simulated.
 pub(crate) fn wall_time() -> u64 {
@@ -58,15 +57,18 @@ impl Environment {
     pub(crate) fn random(&self) -> io::Result<u64> {
         match &self.0 {
             None => getrandom::u64().map_err(|error| io::Error::other(format!("no random numbers: {error}"))),
-            Some(simulated) => Ok(simulated.rng.lock().unwrap_or_else(PoisonError::into_inner).next_u64()),
+            Some(simulated) => Ok(simulated.random()),
         }
     }
 
     /// Reads the clocks that measure leases.
     pub(crate) fn lease_clock(&self) -> Reading {
-        let Some(simulated) = &self.0 else { return clock::read() };
-        let now = Instant::ZERO.plus(simulated.origin.elapsed());
-        Reading { raw: now, uptime: now }
+        self.0.as_deref().map_or_else(read_clocks, Simulated::read_clocks)
+    }
+
+    /// The same randomness and clocks, for a client of locks.
+    pub(crate) fn for_locks(&self) -> synod_locks::internal::Environment {
+        synod_locks::internal::Environment(self.0.clone().map(|simulated| simulated as Arc<dyn Simulation>))
     }
 
     /// Reads the clock for the time in the log. Returns the time since 1970.
@@ -89,6 +91,17 @@ impl Environment {
             // The runtime is shutting down, and is about to drop the caller.
             Err(_) => std::future::pending().await,
         }
+    }
+}
+
+impl Simulation for Simulated {
+    fn random(&self) -> u64 {
+        self.rng.lock().unwrap_or_else(PoisonError::into_inner).next_u64()
+    }
+
+    fn read_clocks(&self) -> Reading {
+        let now = Instant::ZERO.plus(self.origin.elapsed());
+        Reading { raw: now, uptime: now }
     }
 }
 

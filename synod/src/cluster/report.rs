@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use synod_locks::LockPage;
 use synod_node::Consistency;
 use synod_transport::ids::{LogIndex, NodeId};
 use tokio::time::timeout;
 
 use super::readiness::{Readiness, Unready};
 use super::running::RunningNode;
-use crate::locks::LockPage;
 use crate::net::rpc::{NodeStatus, Request, Response, Rpc};
 use crate::replica::erased::AppType;
 use crate::replica::metrics::lag;

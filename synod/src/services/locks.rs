@@ -8,7 +8,7 @@ pub(crate) mod request;
 pub(crate) mod server;
 mod suspension;
 pub(crate) mod table;
-#[cfg(all(test, feature = "sim", not(synod_loom)))]
+#[cfg(all(test, feature = "sim"))]
 #[allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 mod tests;
 
@@ -16,6 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use synod_lease::local::LocalError;
+use synod_locks::internal::granted_by;
 
 use crate::base::environment::Environment;
 use crate::locks::Locks;
@@ -42,10 +43,10 @@ impl Locks {
     /// If the directory can't be used, for example because another process uses it, or a newer version wrote it. For several processes, use a
     /// cluster, or [`File::lock`](std::fs::File::lock) on a single host.
     pub fn local(directory: impl AsRef<Path>) -> Result<Self, LocalError> {
-        Ok(Self::new(Arc::new(InProcess::open(directory.as_ref())?), Environment::default()))
+        Ok(granted_by(Arc::new(InProcess::open(directory.as_ref())?), Default::default()).into())
     }
 
     pub(crate) fn through(link: &Link) -> Self {
-        Self::new(Arc::new(Cluster::new(link)), link.environment.clone())
+        granted_by(Arc::new(Cluster::new(link)), link.environment.for_locks()).into()
     }
 }

@@ -11,9 +11,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use futures_core::Stream;
+use synod_transport::internal::Backoff;
 
 use crate::app::App;
-use crate::cluster::{Backoff, Cluster};
+use crate::cluster::Cluster;
 use crate::error::WatchError;
 use crate::feed::{Event, Feed, read_batch};
 use crate::reply::read_outcome;

@@ -47,11 +47,11 @@ synod_plant::faults! {
 
     /// A holder believes in its lease for three times its TTL.
     LongLease = "long-lease" breaks "a lock has one holder"
-        edit("locks::lease::shorten", "term - (term / 20).min(Duration::from_millis(100))", "term * 3");
+        edit("lease::shorten", "term - (term / 20).min(Duration::from_millis(100))", "term * 3");
 
     /// A released lock still says that it is held.
     ReleasedIsHeld = "released-is-held" breaks "a lock has one holder"
-        edit("locks::lease::finish", "shared.holder.lost()", "()");
+        edit("lease::finish", "shared.holder.lost()", "()");
 
     /// The leader never ends a lease.
     NoExpiry = "no-expiry" breaks "the lock of a crashed holder becomes free"

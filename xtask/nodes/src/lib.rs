@@ -7,6 +7,10 @@ mod groups;
 mod history;
 mod hosts;
 mod ledger;
+#[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
+mod locks {
+    include!(concat!(env!("OUT_DIR"), "/locks.rs"));
+}
 mod mistakes;
 #[allow(warnings, missing_docs, clippy::all, clippy::restriction, reason = "the original is checked")]
 mod planted {

@@ -36,6 +36,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     // For unpredictable ids. Callers can also use a seed.
     ("idgen/Cargo.toml", "getrandom"),
     ("synod/Cargo.toml", "getrandom"),
+    ("lease/locks/Cargo.toml", "getrandom"),
     ("membership/replica/Cargo.toml", "getrandom"),
     // A program, so no other crate gets its dependencies.
     ("synod/ctl/Cargo.toml", "anyhow"),

@@ -3,10 +3,10 @@
 use std::fmt::{self, Display, Formatter, Write as _};
 
 use synod_lease::table::Mode;
+use synod_locks::LockPage;
 
 use crate::cluster::readiness::Unready;
 use crate::cluster::report::{MemberReport, Report};
-use crate::locks::LockPage;
 use crate::services::redundancy::survey::{GroupAtRisk, Redundancy};
 
 const STYLE: &str = include_str!("page.css");

@@ -9,14 +9,14 @@ use super::Node;
 use crate::api::builder::NodeBuilder;
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
 use crate::locks::Locks;
-#[cfg(feature = "idgen")]
-use crate::locks::{LockError, Snowflakes};
 use crate::replica::erased::AnyService;
 use crate::services::groups::client::Groups;
 use crate::services::registers::RegisterClient;
 #[cfg(feature = "membership")]
 use crate::standalone::members::Members;
 use crate::storage::Storage;
+#[cfg(feature = "idgen")]
+use synod_locks::{LockError, Snowflakes};
 
 impl<A: App> Node<Replica<A>> {
     /// Prepares a node that keeps its data in this directory, or in a [`MemoryStorage`](crate::MemoryStorage).

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use synod_lease::table::{Claim, Id, Operation, Refused};
+use synod_locks::internal::{Answer, Grants, POLL, Unanswered, unavailable};
+use synod_locks::{LockError, LockHolder, LockPage};
 use synod_service::Client;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -13,8 +15,6 @@ use tokio::time::sleep;
 use super::request::{Answers, LockRequest, MAX_OPERATIONS};
 use super::table::{LockCommand, LockReply, LockTable};
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
-use crate::locks::grants::{Answer, Grants, POLL, Unanswered, unavailable};
-use crate::locks::{LockError, LockHolder, LockPage};
 use crate::net::rpc::{Link, Response, Rpc, until_final};
 
 /// How many requests may wait for the next message.

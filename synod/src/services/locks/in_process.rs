@@ -9,19 +9,15 @@ use async_trait::async_trait;
 use synod_lease::grantor::Clock;
 use synod_lease::local::{Local, LocalError};
 use synod_lease::table::{Claim, Id, Operation};
+use synod_locks::internal::{Answer, Grants, POLL, SavedValues, holders, page, read_clocks, unavailable};
+use synod_locks::{LockError, LockHolder, LockPage};
 use synod_transport::store::{StateStore as _, StoreError};
 use synod_transport::time::Instant as Time;
 use synod_wal::{FileStateStore, WalError};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use crate::base::clock::read;
 use crate::base::environment::Environment;
-use crate::locks::LockError;
-use crate::locks::grants::{Answer, Grants, POLL, unavailable};
-use crate::locks::holders::{LockHolder, holders};
-use crate::locks::list::{LockPage, page};
-use crate::locks::saved::SavedValues;
 
 /// This process grants locks to itself.
 pub(super) struct InProcess {
@@ -62,7 +58,7 @@ impl InProcess {
             }
             Some(Err(error)) => return Err(unreadable(error.to_string()).into()),
         };
-        let state = State { local, clock: Clock::new(read()), values, store };
+        let state = State { local, clock: Clock::new(read_clocks()), values, store };
         Ok(Self { state: Arc::new(Mutex::new(state)), passed_on: Notify::new() })
     }
 
@@ -71,7 +67,7 @@ impl InProcess {
         let state = Arc::clone(&self.state);
         let work = move || {
             let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
-            let now = state.clock.advance(read());
+            let now = state.clock.advance(read_clocks());
             work(&mut state, now)
         };
         Environment::default().blocking(work).await

@@ -11,11 +11,11 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use synod_locks::internal::RESERVED;
 use synod_service::CowMap;
 use synod_transport::ids::ClusterId;
 
 use super::table::LockTable;
-use crate::locks::holders::RESERVED;
 use crate::storage::recovery::is_recovered;
 
 /// The key of the register with the cluster id and the highest admitted token. A register is used because no client can reach the registers of a

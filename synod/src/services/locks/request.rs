@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_lease::table::{Claim, Id, Operation, Refused};
+use synod_locks::LockHolder;
 
 use super::table::LockCommand;
-use crate::locks::LockHolder;
 use crate::net::rpc::Request;
 
 /// How many operations a request contains at most.

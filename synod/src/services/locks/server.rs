@@ -8,6 +8,8 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use synod_lease::grantor::Renewal;
 use synod_lease::table::{Claim, Id, MAX_TERM, Operation, Refused};
+use synod_locks::LockHolder;
+use synod_locks::internal::{RESERVED, holders, is_exempt, page};
 use synod_node::Consistency;
 use synod_service::App as _;
 use tokio::sync::{mpsc, oneshot};
@@ -19,8 +21,6 @@ use super::request::{Answers, LockRequest, MAX_OPERATIONS};
 use super::suspension::{self, Suspension};
 use super::table::{LockCommand, LockReply, LockTable};
 use crate::base::environment::Environment;
-use crate::locks::holders::{LockHolder, RESERVED, holders, is_exempt};
-use crate::locks::list::page;
 use crate::net::rpc::Response;
 use crate::services::shared_log::SharedLog;
 

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use synod_lease::table::{Acquire, Claim, Id, MAX_TERM, MIN_TERM, Mode, Operation};
+use synod_locks::internal::{RESERVED, is_exempt};
 use synod_node::Consistency;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -23,7 +24,6 @@ use super::request::LockRequest;
 use super::table::{LockCommand, LockReply, LockTable};
 use crate::base::environment::Environment;
 use crate::base::message::health::Cause;
-use crate::locks::holders::{RESERVED, is_exempt};
 use crate::net::rpc::Response;
 use crate::services::admin::{Admin, AdminError};
 use crate::services::shared_log::SharedLog;

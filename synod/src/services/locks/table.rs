@@ -4,11 +4,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 use synod_lease::table::{Claim, Id, Operation, Refused, Table, Upkeep};
+use synod_locks::LockHolder;
+use synod_locks::internal::{SavedValues, holders};
 use synod_service::App;
 use tokio::sync::Notify;
-
-use crate::locks::holders::{LockHolder, holders};
-use crate::locks::saved::SavedValues;
 
 /// How many changed claims are remembered until the leader looks at them.
 const MAX_CHANGED: usize = 1 << 16;
@@ -54,8 +53,8 @@ pub enum LockReply {
 
 impl LockTable {
     #[cfg(feature = "http")]
-    pub(crate) fn first_page(&self, limit: usize) -> crate::locks::LockPage {
-        crate::locks::list::page(&self.table, None, limit)
+    pub(crate) fn first_page(&self, limit: usize) -> synod_locks::LockPage {
+        synod_locks::internal::page(&self.table, None, limit)
     }
 
     /// Whether the claim in a [`Fence`](synod_service::Fence) still has its lock.

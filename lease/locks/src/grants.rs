@@ -1,0 +1,93 @@
+//! What the client of locks needs from whoever grants them.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use synod_lease::table::{Claim, Id, Operation, Refused};
+use tokio::time::sleep;
+
+use crate::error::LockError;
+use crate::holders::LockHolder;
+use crate::list::LockPage;
+use crate::retry::{DEFAULT_TIMEOUT, Retry};
+
+/// The polling interval for changes that have no notification.
+pub const POLL: Duration = Duration::from_millis(50);
+
+/// The answer to an operation.
+pub type Answer = Result<Result<Claim, Refused>, Unanswered>;
+
+/// Why there is no answer. It's safe to ask again.
+#[derive(Clone, Debug)]
+pub struct Unanswered {
+    /// The cause.
+    pub error: LockError,
+    /// Whether asking again is pointless.
+    pub is_final: bool,
+}
+
+impl From<String> for Unanswered {
+    fn from(why: String) -> Self {
+        LockError::Unavailable(why).into()
+    }
+}
+
+impl From<LockError> for Unanswered {
+    fn from(error: LockError) -> Self {
+        Self { is_final: !matches!(error, LockError::Unavailable(_)), error }
+    }
+}
+
+/// A temporary failure.
+pub fn unavailable(why: &dyn fmt::Display) -> LockError {
+    LockError::Unavailable(why.to_string())
+}
+
+/// Asks again until there is an answer, or nobody has answered for ten seconds.
+pub(crate) async fn retry<F: Future<Output = Answer>>(ask: impl Fn() -> F) -> Result<Claim, LockError> {
+    let mut retry = Retry::within(DEFAULT_TIMEOUT);
+    loop {
+        match ask().await {
+            Ok(answer) => return Ok(answer?),
+            Err(failure) if !failure.is_final && retry.pause().await => {}
+            Err(failure) => return Err(failure.error),
+        }
+    }
+}
+
+/// Grants locks: a cluster, a database or this process.
+#[async_trait]
+pub trait Grants: Send + Sync {
+    /// Executes an operation on the lock with this name.
+    async fn ask(&self, name: &str, operation: Operation) -> Answer;
+    /// Renews a queued claim. If the claim is still waiting, the answer can take half a second.
+    async fn wait(&self, name: &str, id: Id) -> Answer;
+    /// Keeps a holder from renewing its lease.
+    async fn revoke(&self, holder: &LockHolder) -> Answer {
+        self.ask("", Operation::Revoke(holder.id)).await
+    }
+    /// The same locks, with or without trust in a database's clock. `None` if there is no database.
+    fn trusting(&self, _is_trusted: bool) -> Option<Arc<dyn Grants>> {
+        None
+    }
+    /// A time since 1970 after which the grantor of this token has lost no data. The log of a restored cluster begins at the time of the restore
+    /// in microseconds, and grows more slowly than the time. In a cluster that was never restored, tokens are times in 1970.
+    #[cfg(feature = "idgen")]
+    async fn complete_since(&self, _name: &str, token: u64) -> Result<Duration, LockError> {
+        Ok(Duration::from_micros(token))
+    }
+    /// Who has a lock.
+    async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError>;
+    /// A page of the held locks.
+    async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, LockError>;
+    /// Returns when a lock may have other holders than these.
+    async fn await_holders(&self, _name: &str, _known: &[LockHolder]) {
+        sleep(POLL).await;
+    }
+    /// Leaves a value for the next holders.
+    async fn save(&self, name: &str, id: Id, number: u64, value: Vec<u8>) -> Answer;
+    /// What was saved for a lock.
+    async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, LockError>;
+}

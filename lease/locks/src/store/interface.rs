@@ -1,0 +1,73 @@
+//! What locks need from a database.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use synod_lease::cas::Moment;
+use tokio::time::timeout;
+
+use super::limits::LOCK_SIZE;
+use crate::clock;
+use crate::error::LockError;
+
+/// How long a call to the store may take. Clients retry for ten seconds, which leaves time for an attempt on a new connection.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// 256 values of up to about 256 KiB each, with linearizable reads and compare-and-swap. Pass it to [`Locks::on`](crate::Locks::on),
+/// and test it with [`conformance`](super::conformance). Implementations need the attribute `#[async_trait::async_trait]`.
+///
+/// A store may lose acknowledged writes, but must then begin a new [epoch](Stored::new). Return [`LockError::Unavailable`] for failures
+/// that may be temporary: those calls are repeated. A call can be cancelled at any point, and times out after five seconds.
+#[async_trait]
+pub trait LockStore: Send + Sync + 'static {
+    /// Reads the value of a key. Values are never empty, and never deleted.
+    ///
+    /// # Errors
+    /// If the store doesn't answer, or is unsafe.
+    async fn read(&self, key: u8) -> Result<Stored, LockError>;
+
+    /// Atomically sets the value if the key's value and the store's epoch are still those of `read`. Returns whether it did. `read` may
+    /// also be an earlier read with the value that this client has set since.
+    ///
+    /// # Errors
+    /// If the store doesn't answer, or is unsafe. The value may have been set, or may still be.
+    async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError>;
+
+    /// How many bytes of items and saved values the locks of one key may store together. Their claims can make the value a tenth larger.
+    /// The default is 256 KiB, which is also the limit of a single lock.
+    fn capacity(&self) -> usize {
+        LOCK_SIZE
+    }
+}
+
+/// The result of a read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Stored {
+    /// `None` if the key has never been set.
+    pub value: Option<Vec<u8>>,
+    /// When the current epoch began, as the time since 1970.
+    pub epoch: Duration,
+    /// The store's wall clock, as the time since 1970.
+    pub now: Duration,
+    /// Whether neither the store nor this client knows of an earlier epoch.
+    pub(super) looks_new: bool,
+}
+
+impl Stored {
+    /// `epoch` is the time since which the store has lost no acknowledged write, by the same clock as `now`. All clients must see the same
+    /// epoch. A store that never loses writes passes zero. A store without a clock passes the client's time as `now`.
+    pub fn new(value: Option<Vec<u8>>, epoch: Duration, now: Duration) -> Self {
+        Self { value, epoch, now, looks_new: false }
+    }
+
+    /// The moment of this read, which has just ended.
+    pub(super) fn moment(&self) -> Moment {
+        Moment::new(self.epoch, self.now, clock::read())
+    }
+}
+
+pub(super) async fn in_time<T>(call: impl Future<Output = Result<T, LockError>>) -> Result<T, LockError> {
+    let late = |_| LockError::Unavailable(format!("the database has not answered for {TIMEOUT:?}"));
+    timeout(TIMEOUT, call).await.map_err(late)?
+}

@@ -1,0 +1,253 @@
+//! Locks in two tables of PostgreSQL.
+
+#[cfg(feature = "postgres")]
+mod hosts;
+#[cfg(feature = "postgres")]
+mod native;
+#[cfg(feature = "sqlx-postgres")]
+mod pool;
+mod session;
+mod statements;
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::time::Instant;
+#[cfg(feature = "postgres")]
+use tokio_postgres::{
+    NoTls, Socket,
+    tls::{MakeTlsConnect, TlsConnect},
+};
+
+use super::connection::{CAPACITY, Connect, FirstEpoch, Reconnecting};
+use super::interface::{LockStore, Stored, in_time};
+use crate::error::LockError;
+use session::{Failure, LOCK_NOT_AVAILABLE, Row, Session, UNDEFINED_TABLE};
+use statements::{Found, Statements};
+
+/// How long tables that have vanished must be missing before they are created again. A restore drops them first, and fails if they reappear.
+const RESTORE_PAUSE: Duration = Duration::from_secs(5);
+
+/// A [`LockStore`] in PostgreSQL 12 or later. It uses one connection, reconnects by itself, and keeps no state in its session. While the server
+/// hangs, it leaves at most two more backends behind.
+pub struct Postgres {
+    connection: Reconnecting<Box<dyn Session>>,
+    statements: Statements,
+    first_epoch: FirstEpoch,
+    /// Whether the last swap has timed out at a lock.
+    is_blocked: AtomicBool,
+    /// From when on missing tables are created. `None` while they exist.
+    create_at: Mutex<Option<Instant>>,
+}
+
+/// The options of a [`Postgres`].
+///
+/// ```no_run
+/// # #[cfg(feature = "postgres")]
+/// # async fn example(url: &str) -> Result<(), synod_locks::LockError> {
+/// let store = synod_locks::store::Postgres::builder().table("shared.locks").connect(url).await?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct PostgresBuilder {
+    table: Option<String>,
+    allows_fsync_off: bool,
+}
+
+impl Postgres {
+    /// Begins with the default options.
+    pub fn builder() -> PostgresBuilder {
+        PostgresBuilder::default()
+    }
+
+    /// Connects without TLS, to a URL such as `postgres://app@localhost/app`. It creates its two tables if they are missing.
+    ///
+    /// To follow a failover, list all servers: `postgres://app@one,two/app`. The next one is tried if a server fails, is a standby, or is
+    /// silent for two seconds.
+    ///
+    /// # Errors
+    /// If the server can't be reached, is a standby, or has unsafe settings.
+    #[cfg(feature = "postgres")]
+    pub async fn connect(url: &str) -> Result<Self, LockError> {
+        Self::builder().connect(url).await
+    }
+
+    /// Like [`connect`](Self::connect), with a connector for `tokio-postgres` 0.7, such as that of `tokio-postgres-rustls`. As in `psql`, a
+    /// server without TLS is accepted unless the URL has `sslmode=require`. The connector verifies the certificate, so the URL has no options for that:
+    ///
+    /// ```text
+    /// let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    /// let store = Postgres::connect_with_tls(url, tokio_postgres_rustls::MakeRustlsConnect::new(config)).await?;
+    /// ```
+    ///
+    /// # Errors
+    /// See [`connect`](Self::connect).
+    #[cfg(feature = "postgres")]
+    pub async fn connect_with_tls<T>(url: &str, tls: T) -> Result<Self, LockError>
+    where
+        T: MakeTlsConnect<Socket, Stream: Send, TlsConnect: Send> + Clone + Send + Sync + 'static,
+        <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
+    {
+        Self::builder().connect_with_tls(url, tls).await
+    }
+
+    /// Connects through a pool of sqlx 0.9, with its TLS, credentials and `after_connect`. It needs the feature `sqlx-postgres`.
+    ///
+    /// The store takes its connection out of the pool, which may open another one in its place. If it has to reconnect while the pool is
+    /// exhausted, it uses the pool's options, and the role and search path of its first connection. So work that occupies the whole pool
+    /// doesn't keep leases from being renewed.
+    ///
+    /// # Errors
+    /// If the server can't be reached, is a standby, or has unsafe settings.
+    #[cfg(feature = "sqlx-postgres")]
+    pub async fn connect_with_pool(pool: &sqlx::PgPool) -> Result<Self, LockError> {
+        Self::builder().connect_with_pool(pool).await
+    }
+
+    async fn query(&self, sql: String) -> Result<Row, Failure> {
+        let call = self.connection.call().await?;
+        let row = call.client().query(sql).await;
+        if row
+            .as_ref()
+            .err()
+            .is_none_or(|failure| failure.is(LOCK_NOT_AVAILABLE) || failure.is(UNDEFINED_TABLE))
+        {
+            call.succeeded();
+        }
+        row
+    }
+
+    async fn find(&self, key: u8) -> Result<Found, LockError> {
+        let mut row = self.query(self.statements.read(key)).await;
+        if row.as_ref().is_err_and(|failure| failure.is(UNDEFINED_TABLE)) && self.may_create() {
+            self.query(self.statements.create()).await?;
+            row = self.query(self.statements.read(key)).await;
+        }
+        let found = self.statements.decode(row?);
+        *self.create_at.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        if found.is_err() {
+            // A new connection may lead to the new primary.
+            self.connection.close().await;
+        }
+        found
+    }
+
+    fn may_create(&self) -> bool {
+        let mut create_at = self.create_at.lock().unwrap_or_else(PoisonError::into_inner);
+        *create_at.get_or_insert_with(|| Instant::now() + RESTORE_PAUSE) <= Instant::now()
+    }
+}
+
+impl PostgresBuilder {
+    /// Names the table of the locks, as `name` or `schema.name`. Both parts are taken as they are, with their case. The epochs are in
+    /// `name_epochs` next to it. Default: `synod_locks` and `synod_lock_epochs`, wherever the `search_path` finds them.
+    ///
+    /// Only clients of the same table exclude each other.
+    pub fn table(mut self, name: impl Into<String>) -> Self {
+        self.table = Some(name.into());
+        self
+    }
+
+    /// Accepts a server with `fsync = off`, such as one for tests. A power failure can corrupt its locks.
+    pub fn allow_fsync_off(mut self) -> Self {
+        self.allows_fsync_off = true;
+        self
+    }
+
+    /// Like [`Postgres::connect`].
+    ///
+    /// # Errors
+    /// The same, and if the table's name is invalid.
+    #[cfg(feature = "postgres")]
+    pub async fn connect(self, url: &str) -> Result<Postgres, LockError> {
+        self.connect_with_tls(url, NoTls).await
+    }
+
+    /// Like [`Postgres::connect_with_tls`].
+    ///
+    /// # Errors
+    /// The same, and if the table's name is invalid.
+    #[cfg(feature = "postgres")]
+    pub async fn connect_with_tls<T>(self, url: &str, tls: T) -> Result<Postgres, LockError>
+    where
+        T: MakeTlsConnect<Socket, Stream: Send, TlsConnect: Send> + Clone + Send + Sync + 'static,
+        <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
+    {
+        self.open(native::connector(url, tls)?).await
+    }
+
+    /// Like [`Postgres::connect_with_pool`].
+    ///
+    /// # Errors
+    /// The same, and if the table's name is invalid.
+    #[cfg(feature = "sqlx-postgres")]
+    pub async fn connect_with_pool(self, pool: &sqlx::PgPool) -> Result<Postgres, LockError> {
+        self.open(pool::connector(pool.clone())).await
+    }
+
+    async fn open(self, connect: Connect<Box<dyn Session>>) -> Result<Postgres, LockError> {
+        let store = Postgres {
+            connection: Reconnecting::new(connect),
+            statements: Statements::new(self.table.as_deref(), self.allows_fsync_off)?,
+            first_epoch: FirstEpoch::default(),
+            is_blocked: false.into(),
+            create_at: Mutex::new(Some(Instant::now())),
+        };
+        // Each host has its own timeout.
+        store.connection.call().await?.succeeded();
+        in_time(store.read(0)).await?;
+        Ok(store)
+    }
+}
+
+#[async_trait]
+impl LockStore for Postgres {
+    async fn read(&self, key: u8) -> Result<Stored, LockError> {
+        let mut found = self.find(key).await?;
+        if found.epoch.is_none() {
+            self.query(self.statements.begin_epoch()).await?;
+            found = self.find(key).await?;
+        }
+        let epoch =
+            found.epoch.ok_or_else(|| LockError::Unavailable("PostgreSQL has just restarted".to_owned()))?;
+        Ok(self.first_epoch.mark(Stored::new(found.value, epoch, found.now), found.is_only_epoch))
+    }
+
+    async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError> {
+        // The server logs each failed statement with its values, so don't repeat them throughout an outage.
+        if self.is_blocked.load(Ordering::Relaxed) {
+            self.query(self.statements.writing(key)).await?;
+        }
+        let row = self.query(self.statements.swap(key, read, value)).await;
+        self.is_blocked.store(row.as_ref().is_err_and(|it| it.is(LOCK_NOT_AVAILABLE)), Ordering::Relaxed);
+        match row {
+            Ok(row) => match row.as_slice() {
+                [Some(written), _] if written == "1" => Ok(true),
+                [_, Some(_)] if self.query(self.statements.update_policy()).await?.is_empty() => {
+                    Err(LockError::Unusable(
+                        "row-level security keeps this role from updating the locks: add a policy for it, or disable that for the table"
+                            .to_owned(),
+                    ))
+                }
+                _ => Ok(false),
+            },
+            Err(failure) if failure.is(UNDEFINED_TABLE) => Ok(false),
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
+    fn capacity(&self) -> usize {
+        CAPACITY
+    }
+}
+
+/// Leaves out the URL, which may contain a password.
+impl fmt::Debug for Postgres {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Postgres").finish_non_exhaustive()
+    }
+}

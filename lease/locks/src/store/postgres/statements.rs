@@ -1,0 +1,245 @@
+//! The SQL of the store.
+//!
+//! A client that gives up closes its connection, but the backend stays until its statement ends. A commit that waits for a synchronous
+//! standby or for a disk has no timeout. So each transaction begins with advisory locks, which bound the backends that can be stuck:
+//!
+//! - A store has one lock for its reads, and one for its writes. It doesn't wait for them: a new transaction fails while an abandoned one runs.
+//! - A write also takes one of [`LANES`] locks that all stores share, which covers processes that come and go.
+//! - Every wait for a lock ends after a second.
+//!
+//! All this ends with the transaction, so it works through a pooler. Only the simple query protocol sends several statements in one round trip
+//! with each driver. It has no parameters, so values are sent in hexadecimal, and names are quoted.
+
+use std::time::Duration;
+
+use super::session::{Row, STANDBY};
+use crate::environment::Environment;
+use crate::error::LockError;
+use crate::store::connection::{from_micros, to_micros};
+use crate::store::interface::Stored;
+
+/// How many writes of all clients can run at once.
+const LANES: u8 = 16;
+const DEFAULT_TABLE: &str = "synod_locks";
+/// PostgreSQL cuts longer names.
+const MAX_NAME: usize = 63;
+
+/// The time in microseconds. An epoch begins with its first request: even a server that has been up for long may just have replaced another.
+const NOW: &str = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
+
+/// Overrides `synchronous_commit = off` for this transaction. After a backend crash, the server recovers within the same epoch, so no
+/// acknowledged write may be lost.
+const DURABLY: &str = "select set_config('synchronous_commit', 'on', true) where current_setting('synchronous_commit') = 'off';";
+
+/// Whether this database has an enabled subscription. Before PostgreSQL 14, only a superuser can see which tables are its own.
+const SUBSCRIBES: &str = "exists (select from pg_subscription
+    where subenabled and subdbid = (select oid from pg_database where datname = current_database()))";
+
+/// A large row is sent before its transaction ends. If the network drops it silently, the store's lock for reads must not stay taken.
+const SEND_IN_TIME: &str = "set_config('tcp_user_timeout', '5s', true)";
+
+pub(super) struct Statements {
+    /// The quoted names, with their schema if the user has named one.
+    locks: String,
+    epochs: String,
+    /// Identifies the server for its epoch. The value changes with each restart, and so with each failover, and when the table is truncated
+    /// or replaced. It is part of the format.
+    server: String,
+    /// A condition that is true if the server's settings allow locks.
+    syncs: &'static str,
+    create: String,
+    /// The advisory lock of this store's reads. That of its writes is the next number.
+    id: u64,
+}
+
+pub(super) struct Found {
+    pub(super) value: Option<Vec<u8>>,
+    pub(super) epoch: Option<Duration>,
+    pub(super) now: Duration,
+    pub(super) is_only_epoch: bool,
+}
+
+impl Statements {
+    pub(super) fn new(table: Option<&str>, allows_fsync_off: bool) -> Result<Self, LockError> {
+        let table = table.unwrap_or(DEFAULT_TABLE);
+        let (schema, name) =
+            table.split_once('.').map_or((None, table), |(schema, name)| (Some(schema), name));
+        let epochs =
+            if name == DEFAULT_TABLE { "synod_lock_epochs".to_owned() } else { format!("{name}_epochs") };
+        let is_valid = |part: &str| (1..=MAX_NAME).contains(&part.len()) && !part.contains(['.', '"', '\0']);
+        if !schema.into_iter().chain([name, &epochs]).all(is_valid) {
+            return Err(LockError::Unusable(format!(
+                "the table {table:?} must be `name` or `schema.name`, without quotes, and its name can have at most 56 bytes"
+            )));
+        }
+        let qualified =
+            |name| schema.map_or(format!("\"{name}\""), |schema| format!("\"{schema}\".\"{name}\""));
+        let locks = qualified(name);
+        Ok(Self {
+            server: format!(
+                "extract(epoch from pg_postmaster_start_time()) || '/' || pg_relation_filenode({})",
+                literal(&locks)
+            ),
+            syncs: if allows_fsync_off { "true" } else { "current_setting('fsync') = 'on'" },
+            create: create(schema, name, &epochs, &locks),
+            id: Environment::default().random()? >> 2,
+            epochs: qualified(&epochs),
+            locks,
+        })
+    }
+
+    /// Reads a key, the epoch, and what speaks against this server. [`decode`](Self::decode) takes the row.
+    pub(super) fn read(&self, key: u8) -> String {
+        let Self { locks, epochs, server, syncs, .. } = self;
+        let tables = format!("({}::regclass, {}::regclass)", literal(locks), literal(epochs));
+        format!(
+            "{} select (select encode(value, 'hex') from {locks} where key = {key}),
+                (select began::text from {epochs} where server = {server}), {NOW}::text,
+                (select 'older' from {epochs} where server <> ({server}) limit 1),
+                case when pg_is_in_recovery() then 'standby' when not {syncs} then 'fsync'
+                    when exists (select from pg_subscription_rel where srrelid in {tables}) and {SUBSCRIBES} then 'subscriber'
+                    else (select max(case when relpersistence <> 'p' then 'unlogged' when not relhasindex then 'no key' end)
+                        from pg_class where oid in {tables}) end,
+                (select {SEND_IN_TIME} from {locks} where key = {key} and octet_length(value) > 2048)",
+            guard(self.id)
+        )
+    }
+
+    pub(super) fn decode(&self, row: Row) -> Result<Found, LockError> {
+        let malformed =
+            || LockError::Unusable(format!("{} has other columns than a table of locks", self.locks));
+        let [value, epoch, now, older, problem, _] = row.try_into().map_err(|_| malformed())?;
+        if let Some(problem) = problem {
+            return Err(explain(&problem));
+        }
+        let time = |micros: String| from_micros(micros.parse().map_err(|_| malformed())?);
+        Ok(Found {
+            value: value.map(|value| from_hex(&value).ok_or_else(malformed)).transpose()?,
+            epoch: epoch.map(time).transpose()?,
+            now: time(now.ok_or_else(malformed)?)?,
+            is_only_epoch: older.is_none(),
+        })
+    }
+
+    /// Returns how many rows it has written, and a second column that is null unless row-level security applies.
+    pub(super) fn swap(&self, key: u8, read: &Stored, value: &[u8]) -> String {
+        let Self { locks, epochs, server, syncs, .. } = self;
+        let (began, value) = (to_micros(read.epoch), bytes(value));
+        let may_write =
+            format!("exists (select from {epochs} where server = {server} and began = {began}) and {syncs}");
+        let write = match read.value.as_deref().map(bytes) {
+            Some(old) => format!(
+                "update {locks} set value = {value} where key = {key} and value = {old} and {may_write}"
+            ),
+            None => {
+                format!("insert into {locks} select {key}, {value} where {may_write} on conflict do nothing")
+            }
+        };
+        format!(
+            "{} with written as ({write} returning key)
+                select count(*)::text, nullif(row_security_active({}), false)::text from written",
+            self.writing(key),
+            literal(locks)
+        )
+    }
+
+    /// Returns a row if a policy of row-level security can allow an update. Without one, updates change nothing and report no error.
+    pub(super) fn update_policy(&self) -> String {
+        format!(
+            "select polname::text from pg_policy where polrelid = {}::regclass and polcmd in ('w', '*') and polpermissive
+                and exists (select from unnest(polroles) role where case role when 0 then true else pg_has_role(role, 'usage') end)",
+            literal(&self.locks)
+        )
+    }
+
+    pub(super) fn begin_epoch(&self) -> String {
+        format!(
+            "{} insert into {} select {}, {NOW} on conflict do nothing",
+            self.writing(0),
+            self.epochs,
+            self.server
+        )
+    }
+
+    pub(super) fn create(&self) -> String {
+        format!("{} {}", self.writing(0), self.create)
+    }
+
+    /// Takes the advisory locks for a write of this key.
+    pub(super) fn writing(&self, key: u8) -> String {
+        let lane = key % LANES;
+        format!(
+            "{} select pg_advisory_xact_lock(hashtext('synod_locks'), {lane}); {DURABLY}",
+            guard(self.id + 1)
+        )
+    }
+}
+
+/// Begins a transaction, unless an earlier one with this id is still running. With a higher isolation level, concurrent swaps would be errors.
+fn guard(id: u64) -> String {
+    format!(
+        "set transaction isolation level read committed; set local lock_timeout = '1ms'; select pg_advisory_xact_lock({id});
+        set local lock_timeout = '1s';"
+    )
+}
+
+/// Creates the missing tables under an advisory lock, because `if not exists` alone fails if two clients create a table at the same time.
+///
+/// With `$user` in the search path, each role would create tables that only it finds, and every lock would have a holder in each set.
+fn create(schema: Option<&str>, name: &str, epochs: &str, locks: &str) -> String {
+    let schema = schema.map_or("null".to_owned(), literal);
+    let (name, epochs, locks) = (literal(name), literal(epochs), literal(locks));
+    let block = format!(
+        "declare
+            home text := coalesce({schema}, (select nspname::text from pg_class c join pg_namespace n on n.oid = relnamespace
+                where c.oid = to_regclass({locks})));
+            other text := (select min(nspname || '.' || relname) from pg_class join pg_namespace n on n.oid = relnamespace
+                where relname = {name} and relkind = 'r' and relpersistence <> 't');
+        begin
+            if home is null and other is not null and current_setting('search_path') like '%$user%' then
+                raise duplicate_table using message = format('this role does not find the locks in %s, and tables of its own would \
+                    give each lock a second holder. To share them, grant this role access, and pass \"%1$s\" to `PostgresBuilder::table`. \
+                    For separate locks, pass a table with another schema', other);
+            end if;
+            home := coalesce(quote_ident(home) || '.', '');
+            execute format('create table if not exists %s%I (key smallint primary key, value bytea not null)', home, {name});
+            execute format('create table if not exists %s%I (server text primary key, began bigint not null)', home, {epochs});
+        end"
+    );
+    format!("select pg_advisory_xact_lock(hashtext('synod_locks')); do {}", literal(&block))
+}
+
+/// Problems that a failover or a restore ends by itself are temporary.
+fn explain(problem: &str) -> LockError {
+    let (temporary, permanent) =
+        (|why: &str| LockError::Unavailable(why.to_owned()), |why: &str| LockError::Unusable(why.to_owned()));
+    match problem {
+        "standby" => temporary(STANDBY),
+        "subscriber" => temporary(
+            "a subscription copies the locks from another server, which can grant them too: use that server, or disable or drop the subscription",
+        ),
+        "no key" => {
+            temporary("a table of the locks has no primary key: add it, unless a restore is still running")
+        }
+        "fsync" => permanent(
+            "PostgreSQL runs with `fsync = off`, so a power failure can corrupt the locks: for a test database, use `PostgresBuilder::allow_fsync_off`",
+        ),
+        _ => permanent(
+            "a table of the locks is unlogged, so a crash empties it: use `alter table ... set logged`",
+        ),
+    }
+}
+
+/// A string constant that means the same with any `standard_conforming_strings`.
+pub(super) fn literal(text: &str) -> String {
+    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+fn bytes(value: &[u8]) -> String {
+    let digits = value.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    format!("decode('{}', 'hex')", String::from_iter(digits.filter_map(|it| char::from_digit(it.into(), 16))))
+}
+
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
+}
