@@ -7,8 +7,10 @@
    - `Swap`: the store's compare-and-swap, then `Observer::stored`
    - `IsOpen`, `MayRenew`, `Floor`: `Observer::is_open`, `Observer::check`, `StoredClaims::next_index`
    - `Left`, `SeemsOver`: `Seen::update`, `StoredClaims::trust_clock`
+   - `Sleep`: `Moment::continuing`
 
-   All clocks are exact here, because `Lease` covers drift. Queues, shared locks and lock delays are left to `tests/rules`. *)
+   All clocks are exact here, because `Lease` covers drift. Queues, shared locks and lock delays are left to `tests/rules`.
+   A reservation of a key only makes other swaps fail, so it can't break an invariant. *)
 EXTENDS Naturals, FiniteSets, TLC
 
 CONSTANTS
@@ -16,7 +18,7 @@ CONSTANTS
     Term,           \* How long a lease lasts, in ticks.
     Writes,         \* How many grants and renewals an epoch has at most.
     Restarts,       \* How often the store goes back to an earlier record.
-    Features        \* Any of "watches", "trusts" and "restores", which the actions below explain.
+    Features        \* Any of "watches", "trusts", "restores" and "sleeps", which the actions below explain.
 
 VARIABLES
     record,         \* What the store has.
@@ -128,6 +130,13 @@ GoBack ==
 
 Restart == GoBack /\ epoch' = epoch + 1 /\ age' = 0
 
+(* With "sleeps", the store is shut down cleanly once. That begins an epoch, but loses nothing, so the new epoch is as old as the last one. *)
+AgeAfterSleep == age
+Sleep ==
+    /\ "sleeps" \in Features /\ epoch = era
+    /\ epoch' = epoch + 1 /\ age' = AgeAfterSleep
+    /\ UNCHANGED <<record, kept, noted, era, seen, plan, left, token, highest>>
+
 (* With "restores", an administrator puts an old record back, and the store doesn't notice. Only `TokensGrow` holds then. That takes longer than a call. *)
 Restore == "restores" \in Features /\ (\A c \in Clients : plan[c] = NoPlan) /\ GoBack /\ UNCHANGED <<epoch, age>>
 
@@ -139,7 +148,7 @@ Tick ==
     /\ left' = [c \in Clients |-> Max(left[c], 1) - 1]
     /\ UNCHANGED <<record, kept, era, epoch, token, highest>>
 
-Next == Restart \/ Restore \/ Tick \/ \E c \in Clients : Read(c) \/ Shorten(c) \/ Swap(c) \/ Release(c)
+Next == Restart \/ Sleep \/ Restore \/ Tick \/ \E c \in Clients : Read(c) \/ Shorten(c) \/ Swap(c) \/ Release(c)
 Spec == Init /\ [][Next]_vars
 
 ---------------------------------------------------------------------------------

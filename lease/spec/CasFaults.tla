@@ -5,6 +5,7 @@ EXTENDS Cas
 Always == TRUE
 Anybody(c) == TRUE
 Zero == 0
+FullTerm == Term
 OneTickEarly(ticks) == ticks <= 1
 OnlyValue(it) == it.old = record
 CountTwice(c) == IF IsUnchanged(c) THEN Max(record.left + seen[c].left, Term) - Term ELSE record.left

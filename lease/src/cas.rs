@@ -1,6 +1,6 @@
 //! Locks in a store that offers only reads and compare-and-swap, such as a database.
 //!
-//! This is the protocol beneath `synod::Locks::on`, which most programs should use. There is no grantor. For each operation, a client
+//! This is the protocol beneath `synod_locks::Locks::on`, which most programs should use. There is no grantor. For each operation, a client
 //!
 //! 1. reads a [`StoredClaims`], and then its own clock,
 //! 2. calls [`Observer::observe`] and [`Observer::apply`],
@@ -41,13 +41,22 @@ pub struct Moment {
     pub client: Reading,
     /// How much later than `store` the store's clock may be.
     uncertainty: Duration,
+    /// How long before `epoch` the store has last lost a write, if the caller knows that.
+    complete_for: Duration,
     is_first_epoch: bool,
 }
 
 impl Moment {
     /// Creates a moment from the store's epoch, the store's clock and the client's clocks.
     pub fn new(epoch: Duration, store: Duration, client: Reading) -> Self {
-        Self { epoch, store, client, uncertainty: Duration::ZERO, is_first_epoch: false }
+        Self {
+            epoch,
+            store,
+            client,
+            uncertainty: Duration::ZERO,
+            complete_for: Duration::ZERO,
+            is_first_epoch: false,
+        }
     }
 
     /// The moment for a client that skips step 1, and begins at `now` with the record that it has stored last. `self` is the moment of its
@@ -64,6 +73,13 @@ impl Moment {
     #[must_use]
     pub fn in_first_epoch(self) -> Self {
         Self { is_first_epoch: true, ..self }
+    }
+
+    /// Declares that the store has lost no write since this earlier epoch began, for example because it was only shut down and started.
+    /// Requests then wait for that epoch to age. If that is wrong, a lock can have two holders during the first TTL.
+    #[must_use]
+    pub fn continuing(self, epoch: Duration) -> Self {
+        Self { complete_for: self.epoch.saturating_sub(epoch), ..self }
     }
 }
 
@@ -123,7 +139,7 @@ impl StoredClaims {
             let over = self
                 .table
                 .claims(name)
-                .filter(|(id, entry)| now.store.saturating_sub(self.latest_start(*id)) >= entry.term());
+                .filter(|(id, entry)| now.store.saturating_sub(self.latest_start(*id, now)) >= entry.term());
             self.expire(over.map(|(id, _)| id).collect(), now);
         }
     }
@@ -134,9 +150,9 @@ impl StoredClaims {
     }
 
     /// When a claim's TTL began at the latest, by the store's clock. A doubtful claim may have been renewed in a lost write.
-    fn latest_start(&self, id: Id) -> Duration {
+    fn latest_start(&self, id: Id, now: Moment) -> Duration {
         let noted = self.notes.get(&id.slot).map(|note| note.renewed_at).unwrap_or_default();
-        if self.is_doubtful(id) { noted.max(self.epoch) } else { noted }
+        if self.is_doubtful(id) { noted.max(self.epoch.saturating_sub(now.complete_for)) } else { noted }
     }
 
     fn claims(&self) -> impl Iterator<Item = (Id, &Entry)> {
@@ -163,7 +179,7 @@ impl StoredClaims {
     fn expire(&mut self, ids: Vec<Id>, now: Moment) {
         for id in ids.into_iter().rev() {
             let Some(entry) = self.table.get(id) else { continue };
-            let ended_at = self.latest_start(id).saturating_add(entry.term());
+            let ended_at = self.latest_start(id, now).saturating_add(entry.term());
             let (index, mut changed) = (self.next_index(now), Vec::new());
             self.table.maintain(index, &elapsed(id, entry, Duration::ZERO), &mut changed);
             // If a lock delay begins here, date it back to when the lease ended by the store's clock.
@@ -354,7 +370,7 @@ impl Observer {
     /// client's clock, in case the store's clock has stepped back.
     fn is_open(&self, wanted: &Acquire, now: Moment) -> bool {
         let known_for = self.epoch.map(|(_, since)| now.client.slowest_since(since)).unwrap_or_default();
-        let age = now.store.saturating_sub(now.epoch).max(known_for);
+        let age = now.store.saturating_sub(now.epoch.saturating_sub(now.complete_for)).max(known_for);
         now.is_first_epoch || age >= wanted.term.saturating_add(wanted.rest)
     }
 }

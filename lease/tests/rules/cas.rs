@@ -11,13 +11,14 @@ use synod_transport::time::Instant;
 
 use super::{Rule, equal, require};
 
-pub(super) const RULES: [Rule; 8] = [
+pub(super) const RULES: [Rule; 9] = [
     ("the store's clock ends no lease, but makes a request wait for its end", wall_clock),
     ("only a valid holder keeps its claim in a new epoch", survivors),
     ("a new epoch restarts the wait for a lease", lost_renewal),
     ("short-lived clients end a lease together, and never early", short_lives),
     ("waiters that have exited block nobody", abandoned),
     ("a trusted clock ends a lease on time", trusted_clock),
+    ("an epoch that continues another one inherits its age", continued),
     ("tokens grow when an old record returns", old_record),
     ("a store that loses writes never has two holders", simulation),
 ];
@@ -216,6 +217,26 @@ fn trusted_clock() -> Result<(), String> {
     let brief = Operation::Acquire(Acquire::new("a", "C", TERM / 10));
     equal(store.at(44).execute(&mut Observer::default(), &brief), NOT_YET)?;
     require(store.at(45).execute(&mut Observer::default(), &brief).is_ok(), || "not free".into())
+}
+
+fn continued() -> Result<(), String> {
+    let mut store = Store::new();
+    let origin = store.at(1).now().store;
+    store.restart_with(&StoredClaims::default());
+    let ask = |store: &mut Store, owner| {
+        let (mut client, now) = (Observer::default(), store.now().continuing(origin));
+        client.observe(&mut store.record, now);
+        store.record.trust_clock("a", now);
+        client.apply(&mut store.record, &try_lock(owner), now)
+    };
+    // Each request finds a new epoch.
+    for (second, owner, is_granted) in [(10, "A", false), (11, "A", true), (20, "B", false), (21, "B", true)]
+    {
+        let record = store.record.clone();
+        store.at(second).restart_with(&record);
+        equal((second, ask(&mut store, owner).is_ok()), (second, is_granted))?;
+    }
+    Ok(())
 }
 
 fn old_record() -> Result<(), String> {

@@ -223,7 +223,11 @@ synod_plant::faults! {
 
     /// Believes the time of the last renewal although a later one may have been lost.
     TrustLostRenewal = "trust-lost-renewal" breaks "a trusted clock ends a lease on time"
-        edit("cas::latest_start", "noted.max(self.epoch)", "noted");
+        edit("cas::latest_start", "noted.max(self.epoch.saturating_sub(now.complete_for))", "noted");
+
+    /// Takes a clean shutdown for the end of the wait after an earlier loss.
+    OpenAfterSleep = "open-after-sleep" breaks "an epoch that continues another one inherits its age"
+        edit("cas::continuing", "self.epoch.saturating_sub(epoch)", "self.epoch + epoch");
 
     /// Ignores how long the last read took.
     ExactGuess = "exact-guess" breaks "a trusted clock ends a lease on time"
