@@ -4,7 +4,7 @@
 //! cargo run -p synod --features lease --example leader -- 1    # the same with 2 and 3, in other terminals
 //! ```
 //!
-//! Stop one with Ctrl-C or `kill -9`, and start it again.
+//! Stop one with Ctrl-C, `kill` or `kill -9`, and start it again.
 
 use std::error::Error;
 use std::time::Duration;
@@ -32,9 +32,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
         result = take_part(&locks) => result?,
         () = watch(&locks) => {}
         _ = tokio::signal::ctrl_c() => println!("stopping"),
+        signal = sigterm() => signal?,
     }
-    // Somebody else can lead at once.
+    // This also releases the lock, so somebody else can lead at once.
     node.stop().await;
+    Ok(())
+}
+
+async fn sigterm() -> std::io::Result<()> {
+    #[cfg(unix)]
+    tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?.recv().await;
+    #[cfg(not(unix))]
+    std::future::pending::<()>().await;
     Ok(())
 }
 

@@ -60,6 +60,7 @@ impl Locks {
         fn with_ttl(ttl: Duration);
         fn shared();
         fn with_lock_delay(delay: Duration);
+        fn with_minimum_hold(hold: Duration);
         fn on_overrun(alarm: impl Fn(&str) + Send + Sync + 'static);
         fn with_clock(clock: impl Fn() -> Reading + Send + Sync + 'static);
         #[cfg(feature = "lock-store")]

@@ -12,6 +12,7 @@ pub enum LockError {
     #[error("nobody can grant locks at the moment: {0}")]
     Unavailable(String),
     /// The lease ended before the work did, because nobody could renew it. The work was cancelled, or has blocked until after that.
+    /// [`Held::renewal_error`](crate::Held::renewal_error) and a warning in the log have the cause.
     #[error("the lock was lost before the work had ended")]
     Lost,
     /// A saved value can't be read, because a newer version or another program wrote it. It is unchanged.

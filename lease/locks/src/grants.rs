@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use synod_lease::table::{Claim, Id, Operation, Refused};
+use synod_lease::table::{Acquire, Claim, Id, Operation, Refused};
 use tokio::time::sleep;
 
 use crate::error::LockError;
@@ -17,7 +17,7 @@ use crate::retry::{DEFAULT_TIMEOUT, Retry};
 pub const POLL: Duration = Duration::from_millis(50);
 
 /// The answer to an operation.
-pub type Answer = Result<Result<Claim, Refused>, Unanswered>;
+pub type Answer<T = Claim> = Result<Result<T, Refused>, Unanswered>;
 
 /// Why there is no answer. It's safe to ask again.
 #[derive(Clone, Debug)]
@@ -46,13 +46,15 @@ pub fn unavailable(why: &dyn fmt::Display) -> LockError {
 }
 
 /// Asks again until there is an answer, or nobody has answered for ten seconds.
-pub(crate) async fn retry<F: Future<Output = Answer>>(ask: impl Fn() -> F) -> Result<Claim, LockError> {
+pub(crate) async fn retry<T, F: Future<Output = Answer<T>>>(ask: impl Fn() -> F) -> Result<T, LockError> {
     let mut retry = Retry::within(DEFAULT_TIMEOUT);
     loop {
-        match ask().await {
+        let failure = match ask().await {
             Ok(answer) => return Ok(answer?),
-            Err(failure) if !failure.is_final && retry.pause().await => {}
-            Err(failure) => return Err(failure.error),
+            Err(failure) => failure,
+        };
+        if failure.is_final || !retry.pause().await {
+            return Err(failure.error);
         }
     }
 }
@@ -62,8 +64,28 @@ pub(crate) async fn retry<F: Future<Output = Answer>>(ask: impl Fn() -> F) -> Re
 pub trait Grants: Send + Sync {
     /// Executes an operation on the lock with this name.
     async fn ask(&self, name: &str, operation: Operation) -> Answer;
-    /// Renews a queued claim. If the claim is still waiting, the answer can take half a second.
+    /// Renews a queued claim. If the claim is still waiting, the answer can take a second.
     async fn wait(&self, name: &str, id: Id) -> Answer;
+    /// Removes the claim that a request may have made, although nobody has seen its answer.
+    async fn withdraw(&self, wanted: &Acquire) -> Answer {
+        // Repeating the request returns the same claim.
+        match self.ask(&wanted.name, Operation::Acquire(Acquire { wait: true, ..wanted.clone() })).await? {
+            Ok(claim) => self.ask(&wanted.name, Operation::Release(claim.id)).await,
+            Err(_) => Ok(Err(Refused::Ended)),
+        }
+    }
+    /// Makes a claim that nobody renews or releases, for a minimum hold.
+    async fn hold(&self, wanted: &Acquire) -> Answer<()> {
+        let answer = match self.ask(&wanted.name, Operation::Acquire(wanted.clone())).await? {
+            Err(Refused::TooShort { least }) => {
+                self.ask(&wanted.name, Operation::Acquire(Acquire { term: least, ..wanted.clone() })).await?
+            }
+            answer => answer,
+        };
+        Ok(answer.map(drop))
+    }
+    /// Says that a renewal of this lock has timed out, which may be the only sign of a dead connection.
+    fn reconnect(&self, _name: &str) {}
     /// Keeps a holder from renewing its lease.
     async fn revoke(&self, holder: &LockHolder) -> Answer {
         self.ask("", Operation::Revoke(holder.id)).await

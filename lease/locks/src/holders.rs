@@ -9,6 +9,8 @@ use synod_lease::table::{Id, Mode, Table};
 pub const RESERVED: &str = "\0synod/suspension";
 /// Begins the random suffix of an owner for whom a second holder would do no harm. Other suffixes are hexadecimal.
 pub(crate) const EXEMPT: char = 'n';
+/// Ends the name of the lock that records another lock's minimum hold.
+pub(crate) const MINIMUM_HOLD: &str = "/minimum-hold";
 
 /// Somebody who has a lock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -60,4 +62,9 @@ pub(crate) fn display_name(owner: &str) -> &str {
 /// Whether a second holder would do this owner no harm.
 pub fn is_exempt(owner: &str) -> bool {
     owner.rsplit_once('#').is_some_and(|(_, suffix)| suffix.starts_with(EXEMPT))
+}
+
+#[cfg(feature = "store")]
+pub(crate) fn is_minimum_hold(entry: &synod_lease::table::Entry) -> bool {
+    entry.name().ends_with(MINIMUM_HOLD) && is_exempt(entry.owner())
 }

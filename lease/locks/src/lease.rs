@@ -8,7 +8,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use synod_lease::holder::{Holder, NotEnough, Options, Reading, State};
+use synod_lease::table::Refused;
 
+use crate::error::LockError;
 use crate::sync::{Mutex, MutexGuard};
 
 /// Reads the clocks of a holder.
@@ -36,6 +38,8 @@ struct Shared {
     told: State,
     /// Set once the lock isn't used any more. Invariant: the holder is lost then.
     end: Option<End>,
+    /// Why the last renewal has failed.
+    renewal_error: Option<LockError>,
     waiting: BTreeMap<u64, Waker>,
     /// How many tasks have ever waited.
     waited: u64,
@@ -51,7 +55,8 @@ impl Lease {
     pub(crate) fn new(clock: Clock, sent: Reading, term: Duration, seed: u64) -> Self {
         let holder = Holder::new(sent, shorten(term), Options { seed, ..Options::default() });
         let waiting = BTreeMap::new();
-        let shared = Shared { holder, told: State::Valid, end: None, waiting, waited: 0 };
+        let shared =
+            Shared { holder, told: State::Valid, end: None, renewal_error: None, waiting, waited: 0 };
         Self { clock, shared: Mutex::new(shared) }
     }
 
@@ -101,6 +106,21 @@ impl Lease {
     pub(crate) fn renewed(&self, sent: Reading, term: Duration) {
         let (mut shared, now) = self.look();
         shared.holder.renewed(sent, now, shorten(term));
+        shared.renewal_error = None;
+    }
+
+    /// Records why a renewal has failed. A refusal ends the lease, at once or with its TTL.
+    pub(crate) fn not_renewed(&self, error: LockError) {
+        self.look().0.renewal_error = Some(error.clone());
+        match error {
+            LockError::Refused(Refused::Revoked) => self.revoked(),
+            LockError::Refused(_) => self.lost(),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn renewal_error(&self) -> Option<LockError> {
+        self.look().0.renewal_error.clone()
     }
 
     /// Somebody wants the lock back.

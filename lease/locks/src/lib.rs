@@ -14,6 +14,8 @@ mod lock;
 mod locks;
 #[cfg(feature = "idgen")]
 mod machine_ids;
+mod releases;
+mod request;
 mod retry;
 mod saved;
 #[cfg(feature = "idgen")]
@@ -43,6 +45,7 @@ pub mod internal {
     pub use crate::holders::{RESERVED, holders, is_exempt};
     pub use crate::list::page;
     pub use crate::locks::granted_by;
+    pub use crate::releases::Releases;
     pub use crate::retry::{DEFAULT_TIMEOUT, Retry};
     pub use crate::saved::SavedValues;
     #[cfg(feature = "idgen")]

@@ -15,13 +15,14 @@ use tokio::sync::oneshot;
 use crate::error::LockError;
 use crate::grants::{Grants, retry};
 use crate::lease::{End, Lease};
+use crate::releases::Caller;
 
 /// A lock that you have. Its lease is renewed until you drop it.
 ///
 /// Once it is dropped or released, every clone of its [`Held`] reports it as lost, before anybody else can get it.
 ///
-/// Dropping it only starts to release the lock. Before your program exits, call [`release`](Self::release), or others have to wait until its TTL
-/// is over.
+/// Dropping it only starts to release the lock. Before your program exits, call [`release`](Self::release) or
+/// [`Locks::flush`](crate::Locks::flush), or others have to wait until its TTL is over.
 #[must_use = "the lock is released when this is dropped"]
 pub struct Lock {
     pub(crate) held: Held,
@@ -32,6 +33,8 @@ pub struct Lock {
     /// How many values this holder has saved.
     pub(crate) saves: AtomicU64,
     pub(crate) on_drop: End,
+    /// Makes [`Locks::flush`](crate::Locks::flush) wait for the release, once this is dropped.
+    pub(crate) caller: Option<Caller>,
 }
 
 impl Lock {
@@ -107,6 +110,9 @@ impl Deref for Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
+        if let (End::Expire, Some(caller)) = (self.on_drop, &mut self.caller) {
+            caller.dismiss();
+        }
         self.held.lease.finish(self.on_drop);
     }
 }
@@ -157,6 +163,21 @@ impl Held {
     /// Waits until the lock is lost or released.
     pub async fn lost(&self) {
         self.lease.until(State::Lost).await;
+    }
+
+    /// Why the last renewal has failed, and so why the lock is at risk or lost. `None` after a successful one.
+    pub fn renewal_error(&self) -> Option<LockError> {
+        self.lease.renewal_error()
+    }
+
+    /// The error for work whose lease has ended. A cause that no retry cures takes the place of [`LockError::Lost`].
+    pub(crate) fn loss(&self) -> LockError {
+        match self.renewal_error() {
+            Some(LockError::Unusable(why)) => {
+                LockError::Unusable(format!("the lock was lost, because its renewals were refused: {why}"))
+            }
+            _ => LockError::Lost,
+        }
     }
 }
 

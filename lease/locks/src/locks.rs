@@ -4,29 +4,24 @@ use std::fmt;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures_util::Stream;
 use futures_util::stream::try_unfold;
-use metrics::{counter, histogram};
-use synod_lease::holder::{Reading, State};
-use synod_lease::table::{Acquire, Claim, Id, Mode, Operation, Refused};
-use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use synod_lease::holder::Reading;
+use synod_lease::table::{Acquire, MIN_TERM, Mode, Refused};
+use tokio::time::timeout;
 
 use crate::environment::Environment;
 use crate::error::LockError;
 use crate::grants::{Grants, POLL, retry};
-use crate::holders::{self, LockHolder};
-use crate::lease::{Clock, End, Lease};
+use crate::holders::{EXEMPT, LockHolder, MINIMUM_HOLD};
+use crate::lease::Clock;
 use crate::list::LockPage;
 use crate::lock::{Held, Lock};
-use crate::retry::{DEFAULT_TIMEOUT, Retry};
+use crate::releases::Releases;
+use crate::retry::DEFAULT_TIMEOUT;
 use crate::watchdog::{Alarm, Watchdog};
-
-/// How often a grant that arrives late is renewed before the caller gets it. If answers are always late, no renewal helps.
-const MAX_LATE_GRANTS: u32 = 3;
 
 /// Grants locks, in a cluster, in a database or in this process alone. Use it inside a tokio runtime.
 ///
@@ -44,18 +39,20 @@ const MAX_LATE_GRANTS: u32 = 3;
 #[derive(Clone)]
 pub struct Locks {
     pub(crate) grants: Arc<dyn Grants>,
-    watchdog: Arc<Watchdog>,
-    alarm: Alarm,
-    clock: Clock,
+    pub(crate) watchdog: Arc<Watchdog>,
+    pub(crate) alarm: Alarm,
+    pub(crate) clock: Clock,
     pub(crate) environment: Environment,
     /// The template for lock requests. Its lock name is empty.
     pub(crate) wanted: Acquire,
     /// Whether two holders would do no harm, so that the suspension of a restored cluster doesn't apply.
     pub(crate) is_exempt: bool,
+    pub(crate) minimum_hold: Duration,
+    pub(crate) releases: Releases,
 }
 
 /// A client of any grantor.
-pub fn granted_by(grants: Arc<dyn Grants>, environment: Environment) -> Locks {
+pub fn granted_by(grants: Arc<dyn Grants>, environment: Environment, releases: Releases) -> Locks {
     let clocks = environment.clone();
     let wanted = Acquire::new("", format!("process {}", std::process::id()), Duration::from_secs(15));
     let alarm = |name: &str| tracing::error!("the lease on {name:?} has ended, but its holder goes on");
@@ -67,6 +64,8 @@ pub fn granted_by(grants: Arc<dyn Grants>, environment: Environment) -> Locks {
         environment,
         wanted: Acquire { wait: true, ..wanted },
         is_exempt: false,
+        minimum_hold: Duration::ZERO,
+        releases,
     }
 }
 
@@ -97,6 +96,29 @@ impl Locks {
     #[must_use]
     pub fn with_lock_delay(mut self, delay: Duration) -> Self {
         self.wanted.rest = delay;
+        self
+    }
+
+    /// Grants each lock at most once in this time, even if its holder has released it or has crashed. So a scheduled job that starts on several
+    /// hosts runs once. [`run`](Self::run) and [`lock`](Self::lock) then don't queue: like [`try_lock`](Self::try_lock), they fail with [`Refused::Held`].
+    ///
+    /// ```no_run
+    /// # async fn example(locks: synod_locks::Locks) -> Result<(), synod_locks::LockError> {
+    /// use std::time::Duration;
+    /// use synod_locks::{LockError, Refused};
+    ///
+    /// match locks.with_minimum_hold(Duration::from_secs(300)).run("hourly report", async |_| println!("report")).await {
+    ///     Err(LockError::Refused(Refused::Held { by, .. })) => println!("{by} has run it"),
+    ///     done => done?,
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// Choose more than the hosts' start times differ by, and less than the job's period. The hold is the lock `NAME/minimum-hold`, so it binds only
+    /// requests with this option. In a database, the server's clock ends it, and a failover can lose it.
+    #[must_use]
+    pub fn with_minimum_hold(mut self, hold: Duration) -> Self {
+        self.minimum_hold = hold;
         self
     }
 
@@ -138,7 +160,7 @@ impl Locks {
     /// ```
     ///
     /// # Errors
-    /// See [`LockError`].
+    /// See [`LockError`]. If the lease is lost because the database refuses this client, the error is [`LockError::Unusable`], with the cause.
     pub async fn run<W: Future>(
         &self,
         name: &str,
@@ -148,9 +170,9 @@ impl Locks {
         // Leaving the `select!` drops the work's future, so the work has ended before the lock is released.
         let done = tokio::select! {
             biased;
-            () = lock.held.lost() => Err(LockError::Lost),
+            () = lock.held.lost() => Err(lock.held.loss()),
             // Work that blocks the runtime blocks the heartbeat and the branch above too.
-            done = work(lock.held.clone()) => if lock.left().is_zero() { Err(LockError::Lost) } else { Ok(done) },
+            done = work(lock.held.clone()) => if lock.left().is_zero() { Err(lock.held.loss()) } else { Ok(done) },
         };
         if done.is_ok() {
             lock.release().await;
@@ -159,10 +181,14 @@ impl Locks {
     }
 
     /// Waits for a lock. Locks are granted in the order in which they were asked for. If you stop waiting, you leave the queue.
+    /// Locks aren't reentrant: a holder that asks again waits for itself.
     ///
     /// # Errors
     /// See [`LockError`].
     pub async fn lock(&self, name: &str) -> Result<Lock, LockError> {
+        if !self.minimum_hold.is_zero() {
+            return self.request_once(name).await;
+        }
         self.request(self.wanted(name)?).await
     }
 
@@ -172,6 +198,9 @@ impl Locks {
     /// # Errors
     /// [`Refused::Held`] if somebody has it. For other errors, see [`LockError`].
     pub async fn try_lock(&self, name: &str) -> Result<Lock, LockError> {
+        if !self.minimum_hold.is_zero() {
+            return self.request_once(name).await;
+        }
         self.request(Acquire { wait: false, ..self.wanted(name)? }).await
     }
 
@@ -194,6 +223,18 @@ impl Locks {
                     Err(error) => return Err(error),
                 }
             }
+        }
+    }
+
+    /// Waits until the locks that were dropped are released, and the requests that were cancelled have left their queues. Call it before the
+    /// program exits, for example after a `select!` has ended [`run`](Self::run) on a signal. Otherwise the next holder waits for a TTL.
+    ///
+    /// It covers all clones, leaves locks in use alone, and gives up with a warning after ten seconds.
+    pub async fn flush(&self) {
+        if timeout(DEFAULT_TIMEOUT, self.releases.flush()).await.is_err() {
+            tracing::warn!(
+                "not all locks were released within {DEFAULT_TIMEOUT:?}, so others may wait for their TTL"
+            );
         }
     }
 
@@ -257,197 +298,25 @@ impl Locks {
 
     /// A request with an owner that nobody else uses.
     fn wanted(&self, name: &str) -> Result<Acquire, LockError> {
-        let number = self.environment.random()?;
-        let owner = match self.is_exempt {
-            true => format!("{}#{}{:x}", self.wanted.owner, holders::EXEMPT, number >> 4),
-            false => format!("{}#{number:x}", self.wanted.owner),
-        };
-        Ok(Acquire { name: name.to_owned(), owner, ..self.wanted.clone() })
+        Ok(Acquire { name: name.to_owned(), owner: self.owner(self.is_exempt)?, ..self.wanted.clone() })
     }
 
-    async fn request(&self, wanted: Acquire) -> Result<Lock, LockError> {
-        let lock = self.spawn(wanted).await;
-        lock.map_err(|_| LockError::Unavailable("the runtime is shutting down".to_owned()))?
+    fn owner(&self, is_exempt: bool) -> Result<String, LockError> {
+        let (name, number) = (&self.wanted.owner, self.environment.random()?);
+        Ok(if is_exempt { format!("{name}#{EXEMPT}{:x}", number >> 4) } else { format!("{name}#{number:x}") })
     }
 
-    /// Runs the request in its own task, which can still withdraw the claim if the caller stops waiting.
-    fn spawn(&self, wanted: Acquire) -> oneshot::Receiver<Result<Lock, LockError>> {
-        let (ready, lock) = oneshot::channel();
-        tokio::spawn(self.clone().serve(wanted, ready));
-        lock
-    }
-
-    /// Acquires a lock, hands it to the caller, renews its lease while the lock is in use, and then releases it or lets it expire.
-    async fn serve(self, wanted: Acquire, mut ready: oneshot::Sender<Result<Lock, LockError>>) {
-        let mut id = None;
-        let granted = tokio::select! {
-            granted = self.acquire(&wanted, &mut id) => Some(granted),
-            () = ready.closed() => None,
-        };
-        match granted {
-            Some(Ok((claim, token, sent))) => {
-                // Those who share a lock have the same token, but shouldn't renew it at the same time.
-                let seed = self.environment.random().unwrap_or(token);
-                let lease = Arc::new(Lease::new(Arc::clone(&self.clock), sent, claim.term, seed));
-                let (returned, release) = oneshot::channel();
-                let held = Held {
-                    lease: Arc::clone(&lease),
-                    token,
-                    fence: holders::fence(claim.id, token, &wanted.owner).into(),
-                };
-                let (name, grants) = (wanted.name.clone(), Arc::clone(&self.grants));
-                let lock = Lock {
-                    held,
-                    name,
-                    id: claim.id,
-                    grants,
-                    release: Some(release),
-                    saves: AtomicU64::new(0),
-                    on_drop: End::Release,
-                };
-                // A simulation gets no watchdog, because the watchdog's thread doesn't follow simulated time.
-                let watch = || self.watchdog.watch(&wanted.name, &lease, Arc::clone(&self.alarm));
-                if let Some(Err(error)) = (!self.environment.is_simulated()).then(watch) {
-                    tracing::warn!(%error, "nobody watches whether the holder of {:?} gets stuck", wanted.name);
-                }
-                // If nobody waits any more, this drops the lock.
-                drop(ready.send(Ok(lock)));
-                self.keep(&wanted.name, &lease, claim).await;
-                if lease.end() == Some(End::Release) {
-                    self.give_back(&wanted.name, claim.id).await;
-                }
-                drop(self);
-                // Signal only after dropping `self`: the caller of `release` may go on to reopen the directory of `Locks::local`.
-                let _ = returned.send(());
-            }
-            Some(Err(error)) => {
-                drop(ready.send(Err(error)));
-                if let Some(id) = id {
-                    self.give_back(&wanted.name, id).await;
-                }
-            }
-            None => {
-                // The first request may have arrived, although nobody has seen the answer. Repeating it returns the same claim.
-                if id.is_none() {
-                    let again = Operation::Acquire(Acquire { wait: true, ..wanted.clone() });
-                    id = self
-                        .grants
-                        .ask(&wanted.name, again)
-                        .await
-                        .ok()
-                        .and_then(Result::ok)
-                        .map(|claim| claim.id);
-                }
-                if let Some(id) = id {
-                    self.give_back(&wanted.name, id).await;
-                }
-            }
+    /// Takes the lock, and then a second one that is left to expire. The first is released again if somebody else has the second.
+    async fn request_once(&self, name: &str) -> Result<Lock, LockError> {
+        let wanted = Acquire { wait: false, ..self.wanted(name)? };
+        let owner = self.owner(true)?;
+        let hold = Acquire::new(format!("{name}{MINIMUM_HOLD}"), owner, self.minimum_hold.max(MIN_TERM));
+        let lock = self.request(wanted).await?;
+        if let Err(error) = retry(|| self.grants.hold(&hold)).await {
+            lock.release().await;
+            return Err(error);
         }
-    }
-
-    /// Returns the claim, its token, and when the request was sent.
-    ///
-    /// A lease counts from that moment, and a request can be pending for long: in the queue, or until the leases of a crashed process are
-    /// over. So a grant whose first renewal is already due is renewed first.
-    async fn acquire(
-        &self,
-        wanted: &Acquire,
-        id: &mut Option<Id>,
-    ) -> Result<(Claim, u64, Reading), LockError> {
-        let mut retry = Retry::within(DEFAULT_TIMEOUT);
-        let (mut granted, mut late_grants) = (None, 0);
-        loop {
-            let sent = (self.clock)();
-            let answer = match *id {
-                Some(id) if granted == Some(id) => self.grants.ask(&wanted.name, Operation::Renew(id)).await,
-                Some(id) => self.grants.wait(&wanted.name, id).await,
-                None => self.grants.ask(&wanted.name, Operation::Acquire(wanted.clone())).await,
-            };
-            match answer {
-                Ok(Ok(claim)) => {
-                    if let Some(token) = claim.token {
-                        let is_late = (self.clock)().fastest_since(sent) > claim.term / 3;
-                        if !is_late || late_grants == MAX_LATE_GRANTS {
-                            return Ok((claim, token, sent));
-                        }
-                        (granted, late_grants) = (Some(claim.id), late_grants + 1);
-                    }
-                    *id = Some(claim.id);
-                }
-                // Our waiting claim has expired while the service was unreachable, so queue again.
-                Ok(Err(Refused::Ended)) if id.is_some() => *id = None,
-                // Our claim was revoked before we learned that it was granted.
-                Ok(Err(Refused::Revoked)) => {
-                    match id.take() {
-                        Some(id) => self.give_back(&wanted.name, id).await,
-                        // We never received the claim's id, so we can't release it. Wait until it expires.
-                        None => sleep(POLL).await,
-                    }
-                }
-                Ok(Err(refused)) => return Err(refused.into()),
-                Err(failure) if !failure.is_final && retry.pause().await => continue,
-                Err(failure) => return Err(failure.error),
-            }
-            retry = Retry::within(DEFAULT_TIMEOUT);
-        }
-    }
-
-    /// Renews a lease until it isn't used any more.
-    async fn keep(&self, name: &str, lease: &Lease, claim: Claim) {
-        let (mut known, mut reason) = (State::Valid, "late");
-        loop {
-            let (state, changes_in) = lease.update();
-            // A release isn't counted as a loss.
-            if lease.is_over() {
-                return;
-            }
-            if state > known {
-                let label = if state == State::Lost { "lost" } else { "at risk" };
-                counter!("synod_locks_total", "state" => label, "reason" => reason).increment(1);
-            }
-            known = state;
-            if state == State::Lost {
-                return lease.finished().await;
-            }
-            let pause = lease.due_in().min(changes_in);
-            if !pause.is_zero() {
-                tokio::select! {
-                    () = lease.finished() => return,
-                    () = sleep(pause) => continue,
-                }
-            }
-            histogram!("synod_lock_seconds_left_at_renewal").record(lease.left());
-            let sent = lease.sent();
-            let renewal = timeout(claim.term / 6, self.grants.ask(name, Operation::Renew(claim.id)));
-            let answer = tokio::select! {
-                () = lease.finished() => return,
-                answer = renewal => answer,
-                // Don't wait for the answer beyond the lease's next change of state, which the work must learn of at once.
-                () = sleep(lease.update().1) => continue,
-            };
-            match answer {
-                Ok(Ok(Ok(claim))) => lease.renewed(sent, claim.term),
-                Ok(Ok(Err(Refused::Revoked))) => {
-                    reason = "revoked";
-                    lease.revoked();
-                }
-                Ok(Ok(Err(_))) => {
-                    reason = "ended";
-                    lease.lost();
-                }
-                // There is time for another attempt.
-                Ok(Err(_)) | Err(_) => {}
-            }
-        }
-    }
-
-    /// Releases a claim. If that fails, the lease expires by itself.
-    async fn give_back(&self, name: &str, id: Id) {
-        match retry(|| self.grants.ask(name, Operation::Release(id))).await {
-            // An earlier attempt may have been successful.
-            Ok(_) | Err(LockError::Refused(Refused::Ended)) => {}
-            Err(error) => tracing::debug!("a lock wasn't released: {error}"),
-        }
+        Ok(lock)
     }
 }
 

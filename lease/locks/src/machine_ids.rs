@@ -120,7 +120,7 @@ pub(crate) async fn claim_number<L: Layout>(
     wanted: Position<L>,
 ) -> Result<(Lock, Grant<L>), LockError> {
     // Disable the overrun alarm. The ceiling keeps ids unique after the lease has ended, so holding the lock beyond its lease is harmless.
-    let mut locks = locks.clone().on_overrun(|_| {});
+    let mut locks = locks.clone().on_overrun(|_| {}).with_minimum_hold(Duration::ZERO);
     // Only a window up to `MAX_WINDOW` is exempt from a suspension. With a longer one, only the lease separates the ids from those of a lost cluster.
     locks.is_exempt = wanted <= Position::at(System.wall() + MAX_WINDOW);
     // That lease must then be waited for, even in a database that looks new.

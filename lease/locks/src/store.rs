@@ -13,6 +13,7 @@ mod postgres;
 mod queues;
 #[cfg(feature = "redis")]
 mod redis;
+mod request;
 mod shard;
 mod shards;
 

@@ -203,7 +203,7 @@ impl<V: Service + Send + 'static> Node<V> {
         }
     }
 
-    /// Refuses new requests, answers the open ones for up to five seconds, hands over the leadership of every group that this node leads,
+    /// Finishes releasing the locks that were dropped. Then refuses new requests, answers the open ones for up to five seconds, hands over the leadership of every group that this node leads,
     /// and stops. The data directory and the port are free afterwards.
     pub async fn stop(&self) {
         self.running.stop().await;

@@ -8,6 +8,9 @@ use crate::net::rpc::Link;
 use crate::replica::group::DefaultReplica;
 use crate::replica::lifecycle::Lifecycle;
 
+/// How long a stop waits for the release of the locks that were dropped before it.
+const RELEASE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// A [`Node`](crate::Node) without its type parameter. The node stops when all clones and clients are dropped.
 #[derive(Clone)]
 pub(crate) struct RunningNode {
@@ -24,6 +27,10 @@ impl RunningNode {
     /// See [`Node::stop`](crate::Node::stop).
     pub(crate) fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            // Without a quorum no release succeeds, and the locks expire instead.
+            if tokio::time::timeout(RELEASE_TIMEOUT, self.link.releases.flush()).await.is_err() {
+                tracing::warn!("not all dropped locks were released, so others may wait for their TTL");
+            }
             self.lifecycle.drain().await;
             self.lifecycle.hand_over().await;
             self.group.handle.stop().await;

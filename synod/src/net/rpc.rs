@@ -20,6 +20,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
+use synod_locks::internal::Releases;
 use synod_service::internal::{
     Batch, Batcher, ClientSession as Session, NewCall, Requests, Ticket, Withdrawals,
 };
@@ -104,6 +105,8 @@ pub(crate) struct Link {
     pub(crate) rpc: Arc<dyn Rpc>,
     pub(crate) session: Arc<Session>,
     pub(crate) environment: Environment,
+    /// The dropped locks of all clients on this link.
+    pub(crate) releases: Releases,
 }
 
 impl Link {
@@ -113,7 +116,7 @@ impl Link {
             origin: tokio::time::Instant::now(),
             batcher: Batcher::default(),
         };
-        Self { rpc, session: Session::new(Arc::new(cluster)), environment }
+        Self { rpc, session: Session::new(Arc::new(cluster)), environment, releases: Releases::default() }
     }
 }
 

@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use synod_lease::local::LocalError;
-use synod_locks::internal::granted_by;
+use synod_locks::internal::{Releases, granted_by};
 
 use crate::base::environment::Environment;
 use crate::locks::Locks;
@@ -43,10 +43,11 @@ impl Locks {
     /// If the directory can't be used, for example because another process uses it, or a newer version wrote it. For several processes, use a
     /// cluster, or [`File::lock`](std::fs::File::lock) on a single host.
     pub fn local(directory: impl AsRef<Path>) -> Result<Self, LocalError> {
-        Ok(granted_by(Arc::new(InProcess::open(directory.as_ref())?), Default::default()).into())
+        let grants = Arc::new(InProcess::open(directory.as_ref())?);
+        Ok(granted_by(grants, Environment::default().for_locks(), Releases::default()).into())
     }
 
     pub(crate) fn through(link: &Link) -> Self {
-        granted_by(Arc::new(Cluster::new(link)), link.environment.for_locks()).into()
+        granted_by(Arc::new(Cluster::new(link)), link.environment.for_locks(), link.releases.clone()).into()
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
+use synod::lock_store::{Postgres, Redis};
 use synod::{Lock, LockError, Locks};
 use synod_transport::rng::Rng;
 use tokio::sync::oneshot;
@@ -129,4 +130,28 @@ async fn contend(locks: Locks, judge: Judge) {
             Err(error) => panic!("{error}"),
         }
     }
+}
+
+pub(crate) async fn a_rotated_password_is_named_as_the_cause(kind: Kind) {
+    let mut server = Server::old(kind, &[]).await;
+    server.execute("create user app superuser password 'old'", "ACL SETUSER app on >old ~* +@all").await;
+    let locks = match kind {
+        Kind::Postgres => {
+            server.write("data/pg_hba.conf", b"host all app all scram-sha-256\nhost all all all trust\n");
+            server.restart().await;
+            let url = format!("postgres://app:old@{}/postgres", server.address);
+            Locks::on(Postgres::connect(&url).await.unwrap())
+        }
+        Kind::Redis => {
+            Locks::on(Redis::connect(&format!("redis://app:old@{}", server.address)).await.unwrap())
+        }
+    };
+    let work = async |_| {
+        server.execute("alter user app password 'new'", "ACL SETUSER app resetpass >new").await;
+        let disconnect = "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'";
+        server.execute(disconnect, "CLIENT KILL USER app").await;
+        std::future::pending::<()>().await;
+    };
+    let lost = locks.with_ttl(6 * TTL).run("a", work).await.unwrap_err().to_string();
+    assert!(lost.contains("lost") && lost.contains("password"), "{lost}");
 }

@@ -2,19 +2,25 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 
+mod cluster;
 mod compat;
 mod copies;
 mod crashes;
+mod deploys;
+mod distance;
 mod faults;
 mod judge;
 mod memory;
 mod options;
 mod outages;
+mod pooler;
 mod proxy;
 mod recipes;
 mod server;
 mod settings;
 mod sizes;
+mod sleep;
+mod tls;
 
 /// Makes two tests of each of these functions, which take the kind of server.
 macro_rules! on_both {
@@ -48,6 +54,14 @@ on_both! {
     copies::tokens_grow_when_old_values_return,
     crashes::a_cron_job_runs_again_after_a_crash,
     crashes::work_that_blocks_beyond_its_lease_is_lost,
+    deploys::a_flush_releases_locks_and_leaves_queues,
+    deploys::a_minimum_hold_makes_a_job_run_once,
+    distance::renewals_overtake_a_crowd_on_the_same_lock,
+    distance::a_distant_worker_gets_its_turn,
+    distance::the_oldest_reservation_prevails_until_it_ends,
+    distance::idle_standbys_send_about_one_request_per_second,
+    distance::callers_that_give_up_leave_nothing_behind,
+    faults::a_rotated_password_is_named_as_the_cause,
     faults::a_paused_holder_is_fenced,
     faults::a_holder_that_is_cut_off_stops_first,
     faults::a_holder_outlasts_a_durable_restart,

@@ -1,6 +1,7 @@
 //! A store in memory, for the stored format, its limit, and faults that the conformance suite must find.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -171,4 +172,67 @@ async fn released_locks_and_deleted_values_leave_no_trace() {
         lock.release().await;
     }
     assert!(store.state.lock().unwrap().0.values().all(|value| value.len() < 30));
+}
+
+/// Runs `meddle` in place of each swap, with the swap's number, and records reservations.
+struct Meddled<F> {
+    memory: Memory,
+    swaps: AtomicUsize,
+    meddle: F,
+    reserved: Arc<Mutex<Vec<Duration>>>,
+}
+
+#[async_trait::async_trait]
+impl<F> LockStore for Meddled<F>
+where
+    F: Fn(usize, &mut ValuesAndEpoch, u8, &[u8]) -> Result<bool, LockError> + Send + Sync + 'static,
+{
+    async fn read(&self, key: u8) -> Result<Stored, LockError> {
+        self.memory.read(key).await
+    }
+
+    async fn compare_and_swap(&self, key: u8, _: &Stored, value: &[u8]) -> Result<bool, LockError> {
+        (self.meddle)(
+            self.swaps.fetch_add(1, Ordering::Relaxed),
+            &mut self.memory.state.lock().unwrap(),
+            key,
+            value,
+        )
+    }
+
+    async fn reserve(&self, _: u8, _: Duration, duration: Duration) -> Result<(), LockError> {
+        self.reserved.lock().unwrap().push(duration);
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_minimum_hold_survives_a_restart_that_loses_its_answer() {
+    let meddle = |swap, (values, epoch): &mut ValuesAndEpoch, key, value: &[u8]| {
+        values.insert(key, value.into());
+        if swap == 1 {
+            *epoch = NOW;
+            return Err(LockError::Unavailable("the server has restarted".to_owned()));
+        }
+        Ok(true)
+    };
+    let store = Meddled { memory: Memory::default(), swaps: 0.into(), meddle, reserved: Arc::default() };
+    crate::judge::soon(Locks::on(store).with_minimum_hold(LONG).run("a", async |_| ())).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_refused_request_ends_its_reservation() {
+    let (rival, reserved) = (Memory::default(), Arc::<Mutex<Vec<_>>>::default());
+    let _held = Locks::on(rival.clone()).with_ttl(LONG).lock("a").await.unwrap();
+    let meddle = move |swap, state: &mut ValuesAndEpoch, _, _: &[u8]| {
+        if swap == 1 {
+            state.clone_from(&rival.state.lock().unwrap());
+        }
+        Ok(false)
+    };
+    let store =
+        Meddled { memory: Memory::default(), swaps: 0.into(), meddle, reserved: Arc::clone(&reserved) };
+    assert!(matches!(Locks::on(store).try_lock("a").await, Err(LockError::Refused(Refused::Held { .. }))));
+    crate::judge::WAIT.until_async(async || reserved.lock().unwrap().len() == 2).await;
+    assert_eq!(Vec::from_iter(reserved.lock().unwrap().iter().map(Duration::is_zero)), [false, true]);
 }

@@ -1,9 +1,10 @@
 //! A database server of one test, on loopback.
 
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::net::SocketAddr;
-use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
@@ -85,6 +86,30 @@ impl Server {
         server
     }
 
+    /// A server that starts from a base backup of this PostgreSQL server, on the same timeline.
+    pub(crate) async fn restored(&self) -> Self {
+        let (from, mut copy) =
+            (format!("--dbname={}", self.kind.url(self.address)), Self::stopped(self.kind, &[]));
+        copy.run("pg_basebackup", &[&from, "--pgdata=data", "--no-sync", "--checkpoint=fast"]);
+        copy.start().await;
+        copy
+    }
+
+    /// A PgBouncer in transaction mode, with this many connections to this server.
+    pub(crate) async fn pooler(&self, size: u32) -> Pooler {
+        let (address, port) = (synod_kit::ports::reserve().unwrap(), self.address.port());
+        let settings = format!(
+            "[databases]\npostgres = host=127.0.0.1 port={port} user=synod\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
+             listen_port = {}\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = {size}\n",
+            address.port()
+        );
+        self.write("pgbouncer.ini", settings.as_bytes());
+        let mut process =
+            Process::start(self.command("pgbouncer").arg("pgbouncer.ini"), &self.path("pooler.log")).unwrap();
+        process.wait_for_line("process up").unwrap();
+        Pooler { address, _process: process }
+    }
+
     /// A replica that has all writes so far.
     pub(crate) async fn replica(&self) -> Self {
         let (port, mut replica) = (self.address.port().to_string(), Self::stopped(self.kind, &[]));
@@ -147,6 +172,12 @@ impl Server {
         process.wait(TIMEOUT).unwrap();
     }
 
+    /// Shuts PostgreSQL down cleanly, as a hosted database does when it is idle.
+    pub(crate) fn stop(&mut self) {
+        self.run("pg_ctl", &["stop", "--pgdata=data", "--mode=fast"]);
+        self.process.take().unwrap().wait(TIMEOUT).unwrap();
+    }
+
     pub(crate) async fn restart(&mut self) {
         self.crash();
         self.start().await;
@@ -174,15 +205,24 @@ impl Server {
     }
 
     pub(crate) async fn client(&self) -> tokio_postgres::Client {
-        let url = self.kind.url(self.address);
-        let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
-        tokio::spawn(connection);
-        client
+        client_at(self.address).await
     }
 
     pub(crate) fn redis(&self, command: &str) -> redis::RedisResult<String> {
         let mut connection = redis::Client::open(self.kind.url(self.address))?.get_connection()?;
         redis::Cmd::new().arg(Vec::from_iter(command.split(' '))).query(&mut connection)
+    }
+
+    pub(crate) fn path(&self, file: &str) -> PathBuf {
+        self.folder.path().join(file)
+    }
+
+    /// Writes a file that only the server may read.
+    pub(crate) fn write(&self, file: &str, contents: &[u8]) {
+        let path = self.path(file);
+        std::fs::write(&path, contents).unwrap();
+        std::fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
+        chown(path, Some(self.folder.path().metadata().unwrap().uid()), None).unwrap();
     }
 
     fn command(&self, program: &str) -> Command {
@@ -194,9 +234,21 @@ impl Server {
         command
     }
 
-    fn run(&self, program: &str, arguments: &[&str]) {
+    pub(crate) fn run(&self, program: &str, arguments: &[&str]) {
         output(self.command(program).args(arguments)).unwrap();
     }
+}
+
+pub(crate) async fn client_at(address: SocketAddr) -> tokio_postgres::Client {
+    let url = Kind::Postgres.url(address);
+    let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
+    tokio::spawn(connection);
+    client
+}
+
+pub(crate) struct Pooler {
+    pub(crate) address: SocketAddr,
+    _process: Process,
 }
 
 impl Drop for Server {

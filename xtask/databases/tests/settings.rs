@@ -41,7 +41,7 @@ async fn postgres_needs_only_the_documented_privileges() {
 }
 
 #[tokio::test]
-async fn redis_must_be_a_single_primary_that_evicts_no_locks() {
+async fn redis_must_be_a_primary_that_evicts_no_locks() {
     let server = soon(Server::old(Kind::Redis, &["--maxmemory-policy", "allkeys-lru"])).await;
     assert!(refusal(&soon(server.replica()).await).await.contains("is a replica"));
     let locks = server.kind.locks(server.address, Duration::from_secs(1)).await;
@@ -52,9 +52,6 @@ async fn redis_must_be_a_single_primary_that_evicts_no_locks() {
             "{refused}"
         );
     }
-    let bus = synod_kit::ports::reserve().unwrap().port().to_string();
-    let cluster = soon(Server::new(Kind::Redis, &["--cluster-enabled", "yes", "--cluster-port", &bus])).await;
-    assert!(refusal(&cluster).await.contains("Redis Cluster"));
 }
 
 #[tokio::test]
@@ -93,7 +90,7 @@ async fn a_wrong_configuration_of_redis_is_permanent() {
     ] {
         assert_names(Redis::connect(&format!("redis://{user}{}{path}", server.address)).await, remedy);
     }
-    for (command, remedy) in [("INFO", "INFO"), ("EVALSHA", "Sentinel")] {
+    for (command, remedy) in [("INFO", "INFO"), ("TIME", "TIME"), ("EVALSHA", "Sentinel")] {
         let server = soon(Server::new(Kind::Redis, &["--rename-command", command, ""])).await;
         assert_names(Redis::connect(&server.kind.url(server.address)).await, remedy);
     }
@@ -106,6 +103,8 @@ async fn a_wrong_configuration_of_postgres_is_permanent() {
     for (option, remedy) in [
         ("sslmode=require", "connect_with_tls"),
         ("pgbouncer=true", "`pgbouncer`"),
+        ("serverVersion=16", "`serverVersion`"),
+        ("connect_timeout=soon", "`connect_timeout`"),
         ("options=-cnonsense%3D1", "nonsense"),
     ] {
         assert_names(Postgres::connect(&format!("{url}?{option}")).await, remedy);

@@ -112,7 +112,8 @@ pub(super) struct FirstEpoch(OnceLock<Duration>);
 
 impl FirstEpoch {
     pub(super) fn mark(&self, stored: Stored, is_first_of_server: bool) -> Stored {
-        let is_first_of_client = *self.0.get_or_init(|| stored.epoch) == stored.epoch;
+        let origin = stored.origin.unwrap_or(stored.epoch);
+        let is_first_of_client = *self.0.get_or_init(|| origin) == origin;
         Stored { looks_new: is_first_of_server && is_first_of_client, ..stored }
     }
 }

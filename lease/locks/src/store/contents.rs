@@ -15,7 +15,7 @@ pub(super) fn key_of(name: &str) -> u8 {
     key
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Contents {
     pub(super) record: StoredClaims,
     pub(super) saved: SavedValues,
@@ -34,7 +34,8 @@ impl Contents {
         decode().ok_or_else(|| LockError::Unreadable(format!("the store's value for key {key}")))
     }
 
-    pub(super) fn encode(&self) -> Result<Vec<u8>, LockError> {
+    pub(super) fn encode(&mut self) -> Result<Vec<u8>, LockError> {
+        self.saved.forget_deleted(self.record.table());
         let mut value = postcard::to_extend(self, vec![VERSION])
             .map_err(|error| LockError::Unavailable(format!("the locks can't be encoded: {error}")))?;
         value.extend(crc32c::crc32c(&value).to_le_bytes());

@@ -13,6 +13,9 @@ use crate::error::LockError;
 /// How long a call to the store may take. Clients retry for ten seconds, which leaves time for an attempt on a new connection.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The longest reservation. A client that crashes blocks its key for so long.
+pub(super) const MAX_RESERVATION: Duration = Duration::from_secs(1);
+
 /// 256 values of up to about 256 KiB each, with linearizable reads and compare-and-swap. Pass it to [`Locks::on`](crate::Locks::on),
 /// and test it with [`conformance`](super::conformance). Implementations need the attribute `#[async_trait::async_trait]`.
 ///
@@ -33,6 +36,18 @@ pub trait LockStore: Send + Sync + 'static {
     /// If the store doesn't answer, or is unsafe. The value may have been set, or may still be.
     async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError>;
 
+    /// Makes the swaps of other clients fail on this key, until this client's next swap or for `duration`, which is at most a second. A client
+    /// that keeps losing swaps asks for that. `since` is the store's time when it began to lose, and the earliest reservation prevails.
+    /// A client replaces its own reservation, and ends it with a duration of zero.
+    ///
+    /// Safety doesn't depend on it. The default does nothing, so a distant client can starve while nearer ones keep a key busy.
+    ///
+    /// # Errors
+    /// If the store doesn't answer.
+    async fn reserve(&self, _key: u8, _since: Duration, _duration: Duration) -> Result<(), LockError> {
+        Ok(())
+    }
+
     /// How many bytes of items and saved values the locks of one key may store together. Their claims can make the value a tenth larger.
     /// The default is 256 KiB, which is also the limit of a single lock.
     fn capacity(&self) -> usize {
@@ -50,7 +65,9 @@ pub struct Stored {
     pub epoch: Duration,
     /// The store's wall clock, as the time since 1970.
     pub now: Duration,
-    /// Whether neither the store nor this client knows of an earlier epoch.
+    /// When the earliest epoch began from which only clean shutdowns lead to the current one, if the store knows that.
+    pub(super) origin: Option<Duration>,
+    /// Whether neither the store nor this client knows of an epoch before that.
     pub(super) looks_new: bool,
 }
 
@@ -58,12 +75,18 @@ impl Stored {
     /// `epoch` is the time since which the store has lost no acknowledged write, by the same clock as `now`. All clients must see the same
     /// epoch. A store that never loses writes passes zero. A store without a clock passes the client's time as `now`.
     pub fn new(value: Option<Vec<u8>>, epoch: Duration, now: Duration) -> Self {
-        Self { value, epoch, now, looks_new: false }
+        Self { value, epoch, now, origin: None, looks_new: false }
     }
 
     /// The moment of this read, which has just ended.
     pub(super) fn moment(&self) -> Moment {
         Moment::new(self.epoch, self.now, clock::read())
+    }
+
+    /// Adds what a client assumes if it [trusts the server](crate::Locks::trust_server_clock).
+    pub(super) fn trusted(&self, now: Moment) -> Moment {
+        let now = now.continuing(self.origin.unwrap_or(self.epoch));
+        if self.looks_new { now.in_first_epoch() } else { now }
     }
 }
 

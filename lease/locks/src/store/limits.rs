@@ -1,6 +1,6 @@
 //! How the locks in one key share its room.
 
-use synod_lease::table::{Entry, Refused, check_len};
+use synod_lease::table::{Entry, MAX_ITEM, Refused, check_len};
 
 use super::contents::Contents;
 
@@ -8,6 +8,8 @@ use super::contents::Contents;
 pub(super) const LOCK_SIZE: usize = 256 << 10;
 /// A lock that stores no more than this, such as one saved value, gets room even next to full ones.
 const SMALL_LOCK: usize = 8 << 10;
+/// More than a claim takes, or an item or a saved value without its bytes.
+const OVERHEAD: usize = 1 << 10;
 
 /// What an update does. Renewals and removals have no limit, so that a full key can be emptied.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -16,6 +18,18 @@ pub(super) enum Effect {
     Renews,
     Adds,
     Removes,
+}
+
+impl Effect {
+    pub(super) fn is_limited(self) -> bool {
+        matches!(self, Self::Claims | Self::Adds)
+    }
+}
+
+/// Whether a value of `len` bytes stays below all limits, whatever these updates add.
+pub(super) fn has_room(len: usize, effects: impl Iterator<Item = Effect>, capacity: usize) -> bool {
+    let growth = effects.map(|effect| OVERHEAD + if effect == Effect::Adds { MAX_ITEM } else { 0 });
+    len + growth.sum::<usize>() <= capacity.min(LOCK_SIZE)
 }
 
 /// Checks an update of the lock `name` that has grown the value of its key to `len` bytes.

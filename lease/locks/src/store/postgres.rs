@@ -1,5 +1,6 @@
 //! Locks in two tables of PostgreSQL.
 
+mod batches;
 #[cfg(feature = "postgres")]
 mod hosts;
 #[cfg(feature = "postgres")]
@@ -8,25 +9,30 @@ mod native;
 mod pool;
 mod session;
 mod statements;
+#[cfg(feature = "postgres-rustls")]
+mod tls;
+#[cfg(feature = "postgres")]
+mod url;
 
+use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::time::Instant;
 #[cfg(feature = "postgres")]
 use tokio_postgres::{
-    NoTls, Socket,
+    Socket,
     tls::{MakeTlsConnect, TlsConnect},
 };
 
 use super::connection::{CAPACITY, Connect, FirstEpoch, Reconnecting};
 use super::interface::{LockStore, Stored, in_time};
 use crate::error::LockError;
+use batches::{Batches, Request, Shared};
 use session::{Failure, LOCK_NOT_AVAILABLE, Row, Session, UNDEFINED_TABLE};
-use statements::{Found, Statements};
+use statements::{Found, Statements, Swap};
 
 /// How long tables that have vanished must be missing before they are created again. A restore drops them first, and fails if they reappear.
 const RESTORE_PAUSE: Duration = Duration::from_secs(5);
@@ -34,11 +40,13 @@ const RESTORE_PAUSE: Duration = Duration::from_secs(5);
 /// A [`LockStore`] in PostgreSQL 12 or later. It uses one connection, reconnects by itself, and keeps no state in its session. While the server
 /// hangs, it leaves at most two more backends behind.
 pub struct Postgres {
-    connection: Reconnecting<Box<dyn Session>>,
-    statements: Statements,
+    connection: Reconnecting<Batches>,
+    shared: Arc<Shared>,
     first_epoch: FirstEpoch,
-    /// Whether the last swap has timed out at a lock.
-    is_blocked: AtomicBool,
+    /// The last epoch whose origin this store has tried to note.
+    noted: Mutex<Option<Duration>>,
+    /// The keys that this store has tried to reserve since their last swap.
+    reserved: Mutex<BTreeSet<u8>>,
     /// From when on missing tables are created. `None` while they exist.
     create_at: Mutex<Option<Instant>>,
 }
@@ -64,7 +72,14 @@ impl Postgres {
         PostgresBuilder::default()
     }
 
-    /// Connects without TLS, to a URL such as `postgres://app@localhost/app`. It creates its two tables if they are missing.
+    /// Connects to a URL such as `postgres://app@localhost/app`. It creates its two tables if they are missing.
+    ///
+    /// TLS needs the feature `postgres-rustls`. Then `sslmode`, `sslrootcert`, `sslcert` and `sslkey` mean what they mean to libpq, with its
+    /// environment variables and its files in `~/.postgresql`. These are the differences:
+    ///
+    /// - `verify-full` without any root certificate trusts the system's authorities, instead of failing.
+    /// - A file that an option names must exist, and a key can't be encrypted. There are no revocation lists.
+    /// - A certificate that is verified must be X.509 version 3, and for `verify-full` name the host in `subjectAltName`.
     ///
     /// To follow a failover, list all servers: `postgres://app@one,two/app`. The next one is tried if a server fails, is a standby, or is
     /// silent for two seconds.
@@ -76,13 +91,8 @@ impl Postgres {
         Self::builder().connect(url).await
     }
 
-    /// Like [`connect`](Self::connect), with a connector for `tokio-postgres` 0.7, such as that of `tokio-postgres-rustls`. As in `psql`, a
-    /// server without TLS is accepted unless the URL has `sslmode=require`. The connector verifies the certificate, so the URL has no options for that:
-    ///
-    /// ```text
-    /// let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-    /// let store = Postgres::connect_with_tls(url, tokio_postgres_rustls::MakeRustlsConnect::new(config)).await?;
-    /// ```
+    /// Like [`connect`](Self::connect), with your own connector for `tokio-postgres` 0.7. A server without TLS is accepted unless the URL has
+    /// `sslmode=require`. The connector verifies the certificate, so the URL has no options for that.
     ///
     /// # Errors
     /// See [`connect`](Self::connect).
@@ -108,9 +118,13 @@ impl Postgres {
         Self::builder().connect_with_pool(pool).await
     }
 
-    async fn query(&self, sql: String) -> Result<Row, Failure> {
+    async fn query(&self, sql: impl FnOnce(&Statements) -> String) -> Result<Row, Failure> {
+        self.submit(Request::Other(sql(&self.shared.statements))).await
+    }
+
+    async fn submit(&self, request: Request) -> Result<Row, Failure> {
         let call = self.connection.call().await?;
-        let row = call.client().query(sql).await;
+        let row = call.client().submit(request).await;
         if row
             .as_ref()
             .err()
@@ -122,18 +136,23 @@ impl Postgres {
     }
 
     async fn find(&self, key: u8) -> Result<Found, LockError> {
-        let mut row = self.query(self.statements.read(key)).await;
+        let mut row = self.submit(Request::Read(key)).await;
         if row.as_ref().is_err_and(|failure| failure.is(UNDEFINED_TABLE)) && self.may_create() {
-            self.query(self.statements.create()).await?;
-            row = self.query(self.statements.read(key)).await;
+            self.query(Statements::create).await?;
+            row = self.submit(Request::Read(key)).await;
         }
-        let found = self.statements.decode(row?);
+        let found = self.shared.statements.decode(row?);
         *self.create_at.lock().unwrap_or_else(PoisonError::into_inner) = None;
         if found.is_err() {
             // A new connection may lead to the new primary.
             self.connection.close().await;
         }
         found
+    }
+
+    /// True once for each epoch.
+    fn is_unnoted(&self, epoch: Option<Duration>) -> bool {
+        std::mem::replace(&mut *self.noted.lock().unwrap_or_else(PoisonError::into_inner), epoch) != epoch
     }
 
     fn may_create(&self) -> bool {
@@ -164,7 +183,7 @@ impl PostgresBuilder {
     /// The same, and if the table's name is invalid.
     #[cfg(feature = "postgres")]
     pub async fn connect(self, url: &str) -> Result<Postgres, LockError> {
-        self.connect_with_tls(url, NoTls).await
+        self.open(native::connector(url)?).await
     }
 
     /// Like [`Postgres::connect_with_tls`].
@@ -177,7 +196,7 @@ impl PostgresBuilder {
         T: MakeTlsConnect<Socket, Stream: Send, TlsConnect: Send> + Clone + Send + Sync + 'static,
         <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
     {
-        self.open(native::connector(url, tls)?).await
+        self.open(native::connector_with(url, tls)?).await
     }
 
     /// Like [`Postgres::connect_with_pool`].
@@ -189,12 +208,18 @@ impl PostgresBuilder {
         self.open(pool::connector(pool.clone())).await
     }
 
-    async fn open(self, connect: Connect<Box<dyn Session>>) -> Result<Postgres, LockError> {
+    async fn open(self, connect: Connect<Session>) -> Result<Postgres, LockError> {
+        let statements = Statements::new(self.table.as_deref(), self.allows_fsync_off)?;
+        let shared = Arc::new(Shared { statements, is_blocked: false.into() });
         let store = Postgres {
-            connection: Reconnecting::new(connect),
-            statements: Statements::new(self.table.as_deref(), self.allows_fsync_off)?,
+            shared: Arc::clone(&shared),
+            connection: Reconnecting::new(Box::new(move || {
+                let (session, shared) = (connect(), Arc::clone(&shared));
+                Box::pin(async move { Ok(Batches::on(session.await?, shared)) })
+            })),
             first_epoch: FirstEpoch::default(),
-            is_blocked: false.into(),
+            noted: Mutex::default(),
+            reserved: Mutex::default(),
             create_at: Mutex::new(Some(Instant::now())),
         };
         // Each host has its own timeout.
@@ -209,25 +234,39 @@ impl LockStore for Postgres {
     async fn read(&self, key: u8) -> Result<Stored, LockError> {
         let mut found = self.find(key).await?;
         if found.epoch.is_none() {
-            self.query(self.statements.begin_epoch()).await?;
+            self.query(Statements::begin_epoch).await?;
             found = self.find(key).await?;
+        }
+        // A client of an earlier release begins an epoch without noting its origin.
+        if found.origin.is_none() && self.is_unnoted(found.epoch) {
+            match self.query(Statements::note_origin).await {
+                Ok(_) => found = self.find(key).await?,
+                // Some hosted servers hide their timeline.
+                Err(failure) => tracing::info!(
+                    "this start of PostgreSQL counts as a possible loss of data: {}",
+                    LockError::from(failure)
+                ),
+            }
         }
         let epoch =
             found.epoch.ok_or_else(|| LockError::Unavailable("PostgreSQL has just restarted".to_owned()))?;
-        Ok(self.first_epoch.mark(Stored::new(found.value, epoch, found.now), found.is_only_epoch))
+        let origin = found.origin.unwrap_or(epoch);
+        // The clock may have stepped back, so an epoch that inherits nothing is the first one only if it is the only one.
+        let is_first = found.oldest_epoch.is_none_or(|oldest| origin < epoch && origin == oldest);
+        Ok(self
+            .first_epoch
+            .mark(Stored { origin: found.origin, ..Stored::new(found.value, epoch, found.now) }, is_first))
     }
 
     async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError> {
-        // The server logs each failed statement with its values, so don't repeat them throughout an outage.
-        if self.is_blocked.load(Ordering::Relaxed) {
-            self.query(self.statements.writing(key)).await?;
-        }
-        let row = self.query(self.statements.swap(key, read, value)).await;
-        self.is_blocked.store(row.as_ref().is_err_and(|it| it.is(LOCK_NOT_AVAILABLE)), Ordering::Relaxed);
+        let ends_reservation = self.reserved.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+        let swap =
+            Swap { key, epoch: read.epoch, old: read.value.clone(), new: value.to_vec(), ends_reservation };
+        let row = self.submit(Request::Swap(swap)).await;
         match row {
             Ok(row) => match row.as_slice() {
                 [Some(written), _] if written == "1" => Ok(true),
-                [_, Some(_)] if self.query(self.statements.update_policy()).await?.is_empty() => {
+                [_, Some(_)] if self.query(Statements::update_policy).await?.is_empty() => {
                     Err(LockError::Unusable(
                         "row-level security keeps this role from updating the locks: add a policy for it, or disable that for the table"
                             .to_owned(),
@@ -238,6 +277,12 @@ impl LockStore for Postgres {
             Err(failure) if failure.is(UNDEFINED_TABLE) => Ok(false),
             Err(failure) => Err(failure.into()),
         }
+    }
+
+    async fn reserve(&self, key: u8, since: Duration, duration: Duration) -> Result<(), LockError> {
+        self.reserved.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
+        self.query(|statements| statements.reserve(key, since, duration)).await?;
+        Ok(())
     }
 
     fn capacity(&self) -> usize {

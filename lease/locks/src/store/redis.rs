@@ -1,27 +1,39 @@
 //! Locks in one hash of Redis.
 
+mod errors;
+mod nodes;
+
 use std::fmt;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, Client, ErrorKind, RedisError, Script};
+use redis::aio::{ConnectionLike as _, MultiplexedConnection};
+use redis::{
+    Client, Cmd, ConnectionAddr, ErrorKind, FromRedisValue as _, RedisResult, Script, ServerErrorKind, Value,
+};
 
-use super::connection::{CAPACITY, FirstEpoch, Reconnecting, describe, from_micros, to_micros};
+use super::connection::{CAPACITY, FirstEpoch, describe, from_micros, to_micros};
 use super::interface::{LockStore, Stored, in_time};
+use crate::environment::Environment;
 use crate::error::LockError;
+use errors::{check, failure};
+use nodes::{Node, Nodes};
 
 const DEFAULT_KEY: &str = "synod:locks";
-const CLUSTER: &str = "Redis Cluster isn't supported: use a single primary";
+/// How many redirections of a cluster one call follows.
+const MAX_REDIRECTIONS: usize = 5;
 
-/// How Redis 6, Redis 7 and Valkey say that an ACL forbids a command inside a script. The code is that of any other error.
-const FORBIDDEN: [&str; 3] = ["ACL failure", "executing the script can't", "no permissions"];
+/// The script's status, the epoch, the time, the value, and whether the server is part of a cluster.
+type Reply = (String, i64, i64, Vec<u8>, bool);
 
-/// A [`LockStore`] in Redis 6 or later, or in Valkey. It uses one connection, and reconnects by itself.
+/// A [`LockStore`] in Redis 6 or later, or in Valkey, also in cluster mode. It uses one connection, and reconnects by itself.
 pub struct Redis {
-    connection: Reconnecting<MultiplexedConnection>,
+    nodes: Nodes,
     /// The Lua script, which checks the server's role and identity in the same atomic step as each read and write.
     script: Script,
     key: String,
+    /// Identifies the reservations of this store.
+    id: u64,
     first_epoch: FirstEpoch,
 }
 
@@ -39,17 +51,13 @@ impl Redis {
     }
 
     /// Connects to the primary, at a URL such as `redis://localhost/0`. To follow a failover, use a name that always leads to the primary.
+    /// In a Redis Cluster, name any node: the store follows redirections and failovers.
     ///
-    /// `rediss://` needs TLS in the crate `redis`, and exactly one provider of cryptography in `rustls`. It trusts the system's certificates, or
-    /// those in `SSL_CERT_FILE`:
-    ///
-    /// ```sh
-    /// cargo add redis@1 --features tokio-rustls-comp
-    /// cargo add rustls --no-default-features --features ring
-    /// ```
+    /// `rediss://` needs the feature `redis-rustls`. It trusts the system's authorities, or those in `SSL_CERT_FILE`, or any certificate if the
+    /// URL ends with `#insecure`. Unless the process has a default provider of cryptography for rustls, it makes `ring` that provider.
     ///
     /// # Errors
-    /// If the server can't be reached, is a replica or part of a Redis Cluster, or may evict the locks.
+    /// If the server can't be reached, is a replica, or may evict the locks.
     pub async fn connect(url: &str) -> Result<Self, LockError> {
         Self::builder().connect(url).await
     }
@@ -63,22 +71,81 @@ impl Redis {
         Self::builder().connect_with_client(client).await
     }
 
-    /// Returns the script's status, and what it has read.
-    async fn run(&self, key: u8, swap: Option<(&Stored, &[u8])>) -> Result<(String, Stored), LockError> {
-        let mut script = self.script.key(&self.key);
-        script.arg(key.to_string());
-        if let Some((read, value)) = swap {
-            script.arg(to_micros(read.epoch)).arg(read.value.as_deref().unwrap_or_default()).arg(value);
-        }
-        let call = self.connection.call().await?;
-        let reply = script.invoke_async(&mut call.client().clone()).await;
-        let (status, epoch, now, value): (String, i64, i64, Vec<u8>) =
-            reply.map_err(|error| failure(&error, &self.key))?;
-        check(&status)?;
-        call.succeeded();
-        let value = Some(value).filter(|value| !value.is_empty());
-        Ok((status, Stored::new(value, from_micros(epoch)?, from_micros(now)?)))
+    /// A call of the script, to which the caller adds the operation's arguments.
+    fn command(&self, operation: &str, key: u8) -> Cmd {
+        let mut command = redis::cmd("EVALSHA");
+        command
+            .arg(self.script.get_hash())
+            .arg(1)
+            .arg(&self.key)
+            .arg(operation)
+            .arg(key.to_string())
+            .arg(self.id);
+        command
     }
+
+    /// Runs the script on the server that has the hash.
+    async fn run(&self, command: &Cmd) -> Result<Reply, LockError> {
+        for _ in 0..MAX_REDIRECTIONS {
+            let mut visit = self.nodes.visit_owner();
+            let mut answer = self.run_on(&visit.node, command, false).await?;
+            visit.is_answered = true;
+            if let Err(Redirection::Ask(address)) = &answer {
+                answer = self.run_on(&*self.nodes.importer(&visit.node, address)?, command, true).await?;
+            }
+            match answer {
+                Ok(reply) => return Ok(reply),
+                Err(Redirection::Moved(address)) => self.nodes.moved(&visit.node, &address)?,
+                Err(Redirection::Ask(_)) => {}
+            }
+        }
+        Err(LockError::Unavailable(format!(
+            "the nodes of Redis Cluster disagree on which has the key {:?}",
+            self.key
+        )))
+    }
+
+    async fn run_on(
+        &self,
+        node: &Node,
+        command: &Cmd,
+        is_asking: bool,
+    ) -> Result<Result<Reply, Redirection>, LockError> {
+        let call = node.connection.call().await?;
+        let connection = &mut call.client().clone();
+        let mut reply = send(connection, command, is_asking).await;
+        if reply.as_ref().is_err_and(|error| error.kind() == ErrorKind::Server(ServerErrorKind::NoScript)) {
+            self.script.load_async(connection).await.map_err(|error| failure(&error, &self.key))?;
+            reply = send(connection, command, is_asking).await;
+        }
+        let answer = match reply {
+            Ok(reply) => check(&reply.0).map(|()| Ok(reply))?,
+            Err(error) => Err(match (error.code(), error.redirect_node()) {
+                (Some("ASK"), Some((address, _))) => Redirection::Ask(address.to_owned()),
+                (_, Some((address, _))) => Redirection::Moved(address.to_owned()),
+                (_, None) => return Err(failure(&error, &self.key)),
+            }),
+        };
+        call.succeeded();
+        Ok(answer)
+    }
+}
+
+enum Redirection {
+    Moved(String),
+    Ask(String),
+}
+
+async fn send(connection: &mut MultiplexedConnection, command: &Cmd, is_asking: bool) -> RedisResult<Reply> {
+    if !is_asking {
+        return command.query_async(connection).await;
+    }
+    // A pipeline keeps other calls from coming between the two commands.
+    let replies = connection
+        .req_packed_commands(redis::pipe().cmd("ASKING").add_command(command.clone()), 0, 2)
+        .await?;
+    let last = replies.into_iter().try_fold(Value::Nil, |_, reply| reply.extract_error())?;
+    Ok(Reply::from_redis_value(last)?)
 }
 
 impl RedisBuilder {
@@ -93,7 +160,25 @@ impl RedisBuilder {
     /// # Errors
     /// The same.
     pub async fn connect(self, url: &str) -> Result<Redis, LockError> {
-        let client = Client::open(url).map_err(|error| LockError::Unusable(describe("Redis", &error)))?;
+        let client = Client::open(url).map_err(|error| {
+            let why = describe("Redis", &error);
+            let remedy = if why.contains("TLS") {
+                "enable the feature `redis-rustls`"
+            } else {
+                "it must look like `redis://user:password@host:6379/0`"
+            };
+            LockError::Unusable(format!("{why}; {remedy}"))
+        })?;
+        // Some other clients take this option, and the crate `redis` would send the password in plaintext.
+        let asks_for_tls = url
+            .split(['?', '&'])
+            .skip(1)
+            .any(|option| ["ssl=true", "tls=true"].contains(&&*option.to_lowercase()));
+        if asks_for_tls && matches!(client.get_connection_info().addr(), ConnectionAddr::Tcp(..)) {
+            return Err(LockError::Unusable(
+                "Redis: for TLS, the URL must begin with `rediss://`".to_owned(),
+            ));
+        }
         self.connect_with_client(&client).await
     }
 
@@ -103,19 +188,20 @@ impl RedisBuilder {
     /// The same.
     pub async fn connect_with_client(self, client: &Client) -> Result<Redis, LockError> {
         let key = self.key.unwrap_or_else(|| DEFAULT_KEY.to_owned());
-        let target = (client.clone(), key.clone());
-        let connection = Reconnecting::new(Box::new(move || {
-            let (client, key) = target.clone();
-            Box::pin(in_time(async move {
-                // Each call has a timeout of its own.
-                let config =
-                    AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-                let connection = client.get_multiplexed_async_connection_with_config(&config).await;
-                connection.map_err(|error| failure(&error, &key))
-            }))
-        }));
-        let script = Script::new(include_str!("redis.lua"));
-        let store = Redis { connection, script, key, first_epoch: FirstEpoch::default() };
+        #[cfg(feature = "redis-rustls")]
+        if matches!(client.get_connection_info().addr(), ConnectionAddr::TcpTls { .. }) {
+            // The crate `redis` panics if rustls has two providers and no default. This fails only if there is a default already.
+            #[allow(deprecated, reason = "only because ring has no post-quantum key exchange")]
+            drop(rustls::crypto::ring::default_provider().install_default());
+        }
+        let (nodes, id) = (Nodes::new(client.clone(), key.clone()), Environment::default().random()?);
+        let store = Redis {
+            nodes,
+            script: Script::new(include_str!("redis.lua")),
+            key,
+            id,
+            first_epoch: FirstEpoch::default(),
+        };
         in_time(store.read(0)).await?;
         Ok(store)
     }
@@ -124,63 +210,32 @@ impl RedisBuilder {
 #[async_trait]
 impl LockStore for Redis {
     async fn read(&self, key: u8) -> Result<Stored, LockError> {
-        let (status, stored) = self.run(key, None).await?;
+        let (status, epoch, now, value, is_cluster) = self.run(&self.command("read", key)).await?;
+        if is_cluster {
+            self.nodes.list().await?;
+        }
+        let stored = Stored::new(
+            Some(value).filter(|value| !value.is_empty()),
+            from_micros(epoch)?,
+            from_micros(now)?,
+        );
         Ok(self.first_epoch.mark(stored, status == "first"))
     }
 
     async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError> {
-        Ok(self.run(key, Some((read, value))).await?.0 == "swapped")
+        let mut command = self.command("swap", key);
+        command.arg(to_micros(read.epoch)).arg(read.value.as_deref().unwrap_or_default()).arg(value);
+        Ok(self.run(&command).await?.0 == "swapped")
+    }
+
+    async fn reserve(&self, key: u8, since: Duration, duration: Duration) -> Result<(), LockError> {
+        let mut command = self.command("reserve", key);
+        self.run(command.arg(to_micros(since)).arg(to_micros(duration))).await.map(drop)
     }
 
     fn capacity(&self) -> usize {
         CAPACITY
     }
-}
-
-fn check(status: &str) -> Result<(), LockError> {
-    let why = match status {
-        "read" | "first" | "swapped" | "conflict" => return Ok(()),
-        // Report a temporary error, because a failover may be under way.
-        "replica" => {
-            return Err(LockError::Unavailable(
-                "this Redis server is a replica, and locks need the primary".to_owned(),
-            ));
-        }
-        "cluster" => CLUSTER,
-        "evicts" => {
-            "Redis may evict the locks: set `maxmemory-policy` to `noeviction`, or to a `volatile-` policy"
-        }
-        _ => "the server's INFO has neither `run_id` nor `master_replid`, so a restart would go unnoticed",
-    };
-    Err(LockError::Unusable(why.to_owned()))
-}
-
-/// Errors of the configuration are permanent, and name the remedy.
-fn failure(error: &RedisError, key: &str) -> LockError {
-    let why = describe("Redis", error);
-    let says = |text: &str| why.to_lowercase().contains(&text.to_lowercase());
-    let remedy = match error.code().unwrap_or_default() {
-        "MOVED" | "ASK" | "CLUSTERDOWN" => return LockError::Unusable(CLUSTER.to_owned()),
-        code if code == "NOPERM" || FORBIDDEN.into_iter().any(says) => format!(
-            "the user needs the ACL rules `~{key} +evalsha +script|load +info +time +hmget +hset +hdel`, and `+select` for a database other than 0"
-        ),
-        _ if says("OOM command") => {
-            return LockError::Unavailable(format!("{why}; locks work on a full server if the user has the ACL rule `+hdel`"));
-        }
-        "NOAUTH" | "WRONGPASS" => "check the user and the password".to_owned(),
-        _ if error.kind() == ErrorKind::AuthenticationFailed => "check the user and the password".to_owned(),
-        "WRONGTYPE" => format!("other data has the key {key:?}, so choose another one with `RedisBuilder::key`"),
-        _ if says("unknown command") || says("unknown Redis command") => {
-            "locks need the commands EVALSHA, SCRIPT and INFO, so connect to the primary itself, and not to a Sentinel or a proxy".to_owned()
-        }
-        _ if error.kind() == ErrorKind::InvalidClientConfig
-            || ["DB index", "SELECT is not allowed", "'select' command", "protected mode", "certificate"].into_iter().any(says) =>
-        {
-            "correct the URL or the server's configuration".to_owned()
-        }
-        _ => return LockError::Unavailable(why),
-    };
-    LockError::Unusable(format!("{why}; {remedy}"))
 }
 
 /// Leaves out the URL, which may contain a password.

@@ -1,43 +1,76 @@
 //! Drives [`synod_lease::cas`] on one key of a store.
+//!
+//! One task at a time executes all waiting requests of this process in one swap. So they don't conflict with each other, and a renewal never
+//! waits for more than the swap that is under way. That task also finishes a call whose caller has left, which spares a new connection.
 
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use synod_lease::cas::{CasError, Moment, Observer, StoredClaims};
+use synod_lease::cas::{Moment, Observer};
 use synod_lease::holder::Reading;
-use synod_lease::table::{Claim, Id};
-use tokio::sync::{Mutex, Notify};
+use synod_lease::table::{Id, Operation};
+use tokio::sync::{Notify, oneshot};
 use tokio::time::sleep;
 
-use super::contents::{Contents, key_of};
-use super::interface::{LockStore, Stored, in_time};
-use super::limits::{Effect, check_growth};
+use super::interface::{LockStore, MAX_RESERVATION, Stored, in_time};
 use super::queues::Queues;
+use super::request::{Action, Basis, Outcome, Request, plan};
 use crate::clock;
 use crate::environment::Environment;
 use crate::error::LockError;
+use crate::grants::unavailable;
 
-/// How often an operation starts again because others were faster, before the caller has to pause.
+/// How many acquisitions, items and saved values one swap has at most. Renewals and releases have no limit.
+const MAX_ADDITIONS: usize = 64;
+/// After how many conflicts the key is reserved.
+const CONFLICTS_BEFORE_RESERVING: u32 = 2;
+/// How often a batch starts again because others were faster, before its callers have to pause.
 const MAX_CONFLICTS: u32 = 16;
-/// For how long after a read an update begins with the value that this process has written last.
+/// For how long after a read a batch begins with the value that this process has seen last, if nobody else seems to use the key.
 const GUESS_AGE: Duration = Duration::from_secs(10);
+/// The same for a key with waiters or conflicts, counted from this process's last read or swap.
+const BUSY_GUESS_AGE: Duration = Duration::from_millis(2);
 /// The slowest read that serves for that. Tokens then lag behind the store's clock by its duration, which matters if that value is restored.
 const GUESS_ERROR: Duration = Duration::from_millis(10);
-/// The largest value that is kept for that, in bytes.
+/// The largest value that is kept for that, in bytes, unless it has waiters.
 const GUESS_SIZE: usize = 4096;
 
-#[derive(Default)]
 pub(super) struct Shard {
-    /// Held during each update, so that the tasks of one process don't conflict.
+    key: u8,
+    store: Arc<dyn LockStore>,
+    inbox: Mutex<Inbox>,
     known: Mutex<Known>,
-    pub(super) written: Notify,
+    /// Notified when a waiting claim has moved.
+    pub(super) moved: Notify,
+    /// Notify this to cancel the current call to the store, which then opens a new connection.
+    pub(super) stalled: Notify,
+}
+
+#[derive(Default)]
+struct Inbox {
+    requests: VecDeque<Pending>,
+    has_task: bool,
+}
+
+struct Pending {
+    request: Arc<Request>,
+    answer: oneshot::Sender<Result<Outcome, LockError>>,
 }
 
 #[derive(Default)]
 struct Known {
     observer: Observer,
-    queues: Option<Queues>,
-    /// The last read, with the value that was written since. If nobody else has written, an update needs one round trip instead of two.
-    guess: Option<Read>,
+    queues: Queues,
+    /// If nobody else has written since, a batch needs one round trip instead of two.
+    guess: Option<Guess>,
+}
+
+/// The last read, with the value that this process has written since.
+struct Guess {
+    read: Read,
+    /// When the last read or swap ended, if others use the key too.
+    busy_at: Option<Reading>,
 }
 
 struct Read {
@@ -46,158 +79,212 @@ struct Read {
     moment: Moment,
 }
 
-/// One lock in a store.
+/// The swaps that a batch has lost.
 #[derive(Clone, Copy)]
-pub(super) struct Target<'a> {
-    pub(super) store: &'a dyn LockStore,
-    pub(super) name: &'a str,
-    /// Whether the store's clock ends the leases on this lock.
-    pub(super) trusts_clock: bool,
-    /// Whether a store that looks new is taken for new.
-    pub(super) trusts_new: bool,
+struct Conflicts {
+    count: u32,
+    /// The store's time at the first one.
+    since: Duration,
+    round_trip: Duration,
 }
-
-/// Changes the contents of a key, or leaves them as they are and says why.
-pub(super) type Change<'a> = dyn Fn(&mut Observer, &mut Contents, Moment) -> Outcome + Sync + 'a;
-type Outcome = Result<Claim, CasError>;
 
 impl Shard {
-    pub(super) async fn update(
+    pub(super) fn new(key: u8, store: Arc<dyn LockStore>) -> Self {
+        let (inbox, known) = (Mutex::default(), Mutex::default());
+        Self { key, store, inbox, known, moved: Notify::new(), stalled: Notify::new() }
+    }
+
+    pub(super) async fn execute(self: &Arc<Self>, request: &Arc<Request>) -> Result<Outcome, LockError> {
+        let (answer, answered) = oneshot::channel();
+        let has_task = {
+            let mut inbox = lock(&self.inbox);
+            inbox.requests.push_back(Pending { request: Arc::clone(request), answer });
+            std::mem::replace(&mut inbox.has_task, true)
+        };
+        if !has_task {
+            tokio::spawn(Task { shard: Arc::clone(self), batch: Vec::new(), is_finished: false }.run());
+        }
+        answered.await.map_err(|_| unavailable(&"the runtime is shutting down"))?
+    }
+
+    /// How long a queued claim can sleep before the key must be read. `None` if the claim must be renewed, also to confirm its grant.
+    pub(super) fn pause(&self, id: Id) -> Option<Duration> {
+        let known = lock(&self.known);
+        known.queues.pause(id).filter(|_| !known.observer.is_due(id, clock::read()))
+    }
+
+    /// Returns the outcomes, or `None` if the batch must start again.
+    async fn attempt(
         &self,
-        target: Target<'_>,
-        effect: Effect,
-        change: &Change<'_>,
-    ) -> Result<Outcome, LockError> {
-        let (key, known) = (key_of(target.name), &mut *self.known.lock().await);
-        for conflicts in 0..MAX_CONFLICTS {
-            let sent = clock::read();
-            let guess = known.guess.take().filter(|read| sent.fastest_since(read.sent) < GUESS_AGE);
-            let guessed = guess.as_ref().map(|read| read.moment.extrapolate(read.sent, sent));
-            let mut read = match guess {
-                Some(guess) => guess,
-                None => target.read().await?,
-            };
-            let now = target.moment(&read, guessed);
-            let (answer, write) = known.plan(target, &read.stored, now, effect, change)?;
-            let Some((record, value)) = write else {
-                match guessed {
-                    Some(_) => continue,
-                    None => return Ok(answer),
-                }
-            };
-            if in_time(target.store.compare_and_swap(key, &read.stored, &value)).await? {
-                if let (Ok(claim), Effect::Claims | Effect::Renews) = (&answer, effect) {
-                    known.observer.stored(sent, *claim);
-                }
-                let is_contended = !Queues::update(&mut known.queues, &record).is_empty();
-                let is_exact = read.moment.client.fastest_since(read.sent) <= GUESS_ERROR;
-                if conflicts == 0 && !is_contended && is_exact && value.len() <= GUESS_SIZE {
-                    read.stored.value = Some(value);
-                    known.guess = Some(read);
-                }
-                self.written.notify_waiters();
-                return Ok(answer);
-            }
-            back_off(conflicts).await?;
+        batch: &[&Request],
+        conflicts: &mut Option<Conflicts>,
+    ) -> Result<Option<Vec<Outcome>>, LockError> {
+        if let Some(conflicts) = *conflicts {
+            self.give_way(conflicts).await?;
         }
-        let why = format!(
-            "{MAX_CONFLICTS} swaps of key {key} have failed in a row: other clients were faster, or a policy or a trigger drops the writes"
-        );
-        Err(LockError::Unavailable(why))
-    }
-
-    /// How long a queued claim can sleep. `None` if something has to be written: its grant, its renewal, or the end of another lease.
-    pub(super) async fn pause(&self, target: Target<'_>, id: Id) -> Result<Option<Duration>, LockError> {
-        let mut known = self.known.lock().await;
-        if known.observer.is_due(id, clock::read()) {
-            return Ok(None);
-        }
-        let pause = known.queues.as_ref().and_then(|queues| queues.pause(id));
-        if pause != Some(Duration::ZERO) {
-            return Ok(pause);
-        }
-        let read = target.read().await?;
-        let mut record = Contents::decode(key_of(target.name), read.stored.value.as_deref())?.record;
-        let before = record.clone();
-        known.observe(target, &mut record, read.moment);
-        Ok(Queues::update(&mut known.queues, &before).pause(id).filter(|_| record == before))
-    }
-}
-
-/// A record, and the value that contains it.
-type Write = (StoredClaims, Vec<u8>);
-
-impl Known {
-    /// Returns the answer to a change, and what must be stored before that answer holds.
-    fn plan(
-        &mut self,
-        target: Target<'_>,
-        stored: &Stored,
-        now: Moment,
-        effect: Effect,
-        change: &Change<'_>,
-    ) -> Result<(Outcome, Option<Write>), LockError> {
-        let mut contents = Contents::decode(key_of(target.name), stored.value.as_deref())?;
-        let before = contents.record.clone();
-        self.observe(target, &mut contents.record, now);
-        let observed = contents.record.clone();
-        let mut answer = change(&mut self.observer, &mut contents, now);
-        if answer.is_ok() {
-            contents.saved.forget_deleted(contents.record.table());
-            let (value, capacity) = (contents.encode()?, target.store.capacity());
-            let has_grown = value.len() > stored.value.as_ref().map_or(0, Vec::len);
-            match check_growth(&contents, target.name, effect, value.len(), capacity)
-                .err()
-                .filter(|_| has_grown)
-            {
-                None => return Ok((answer, Some((contents.record, value)))),
-                // The claims of crashed processes take room until somebody has watched them.
-                Some(_) if effect == Effect::Claims && has_overdue_claims(&observed, now) => {
-                    (answer, contents.record) = (Err(CasError::NotYet), observed);
-                }
-                Some(refused) => return Ok((Err(refused.into()), None)),
-            }
-        }
-        // Write even after a refusal if other leases have changed, because a lock delay begins only when the expiry is stored.
-        if contents.record == before {
-            return Ok((answer, None));
-        }
-        let value = contents.encode()?;
-        Ok((answer, Some((contents.record, value))))
-    }
-
-    fn observe(&mut self, target: Target<'_>, record: &mut StoredClaims, now: Moment) {
-        self.observer.observe(record, now);
-        self.observer.end_abandoned(record, now);
-        if target.trusts_clock {
-            record.trust_clock(target.name, now);
-        }
-    }
-}
-
-impl Target<'_> {
-    async fn read(self) -> Result<Read, LockError> {
         let sent = clock::read();
-        let stored = in_time(self.store.read(key_of(self.name))).await?;
+        let only_polls = batch.iter().all(|request| matches!(request.action, Action::Poll));
+        let guess = lock(&self.known).guess.take().filter(|guess| !only_polls && guess.is_likely(sent));
+        let guessed = guess.as_ref().map(|Guess { read, .. }| read.moment.extrapolate(read.sent, sent));
+        let mut read = match guess {
+            Some(guess) => guess.read,
+            None => self.read().await?,
+        };
+        let now = guessed.unwrap_or(read.moment);
+        let basis = Basis { key: self.key, stored: &read.stored, now, capacity: self.store.capacity() };
+        let plan = plan(&mut lock(&self.known).observer, basis, batch)?;
+        let has_written = match plan.value {
+            // Only a swap confirms a guess.
+            None if guessed.is_some() => return Ok(None),
+            None => false,
+            Some(value) => {
+                if !in_time(self.store.compare_and_swap(self.key, &read.stored, &value)).await? {
+                    let first = Conflicts { count: 0, since: now.store, round_trip: read.duration() };
+                    conflicts.get_or_insert(first).count += 1;
+                    return Ok(None);
+                }
+                read.stored.value = Some(value);
+                true
+            }
+        };
+        let mut known = lock(&self.known);
+        for (request, outcome) in batch.iter().zip(&plan.outcomes) {
+            if let (Action::Apply(Operation::Acquire(_) | Operation::Renew(_)), Ok(Some(claim))) =
+                (&request.action, outcome)
+            {
+                known.observer.stored(sent, *claim);
+            }
+        }
+        if known.queues.update(&plan.record, now) {
+            self.moved.notify_waiters();
+        }
+        let has_waiters = !known.queues.is_empty();
+        let is_small = read.stored.value.as_ref().is_none_or(|value| value.len() <= GUESS_SIZE);
+        if read.duration() <= GUESS_ERROR && (is_small || has_waiters) {
+            let is_busy = has_waiters || conflicts.is_some() || !has_written;
+            known.guess = Some(Guess { read, busy_at: is_busy.then(clock::read) });
+        }
+        conflicts.take_if(|_| has_written);
+        Ok(Some(plan.outcomes))
+    }
+
+    async fn read(&self) -> Result<Read, LockError> {
+        let sent = clock::read();
+        let stored = in_time(self.store.read(self.key)).await?;
         Ok(Read { sent, moment: stored.moment(), stored })
     }
 
-    fn moment(self, read: &Read, guessed: Option<Moment>) -> Moment {
-        let now = guessed.unwrap_or(read.moment);
-        if self.trusts_new && read.stored.looks_new { now.in_first_epoch() } else { now }
+    /// The first conflict costs nothing. Later ones cost a random pause of up to 32 ms, and a reservation.
+    async fn give_way(&self, Conflicts { count, since, round_trip }: Conflicts) -> Result<(), LockError> {
+        if count >= MAX_CONFLICTS {
+            return Err(LockError::Unavailable(format!(
+                "{MAX_CONFLICTS} swaps of key {} have failed in a row: other clients were faster or have reserved it, or a policy or a trigger drops the writes",
+                self.key
+            )));
+        }
+        if count >= CONFLICTS_BEFORE_RESERVING {
+            sleep(Duration::from_millis(Environment::default().random()? % (1 << (count - 1).min(5)))).await;
+            // The read and the swap may each wait for another key's request on the connection.
+            self.reserve(since, (5 * round_trip + Duration::from_millis(50)).min(MAX_RESERVATION)).await;
+        }
+        Ok(())
+    }
+
+    /// Ends the reservation of a batch that has needed no swap after all.
+    async fn end_reservation(&self, conflicts: Option<Conflicts>) {
+        if let Some(Conflicts { count: CONFLICTS_BEFORE_RESERVING.., since, .. }) = conflicts {
+            self.reserve(since, Duration::ZERO).await;
+        }
+    }
+
+    async fn reserve(&self, since: Duration, duration: Duration) {
+        if let Err(error) = in_time(self.store.reserve(self.key, since, duration)).await {
+            tracing::debug!(
+                "the reservation of key {} wasn't changed, so a swap may fail again: {error}",
+                self.key
+            );
+        }
     }
 }
 
-fn has_overdue_claims(record: &StoredClaims, now: Moment) -> bool {
-    let table = record.table();
-    table.names(None).flat_map(|name| table.claims(name)).any(|(id, _)| record.seems_over(id, now))
+impl Guess {
+    fn is_likely(&self, now: Reading) -> bool {
+        now.fastest_since(self.read.sent) < GUESS_AGE
+            && self.busy_at.is_none_or(|at| now.fastest_since(at) < BUSY_GUESS_AGE)
+    }
 }
 
-/// The first conflict costs no pause. Later ones cost a random pause of up to 32 ms.
-async fn back_off(conflicts: u32) -> Result<(), LockError> {
-    if conflicts > 0 {
-        let random = Environment::default().random()?;
-        sleep(Duration::from_millis(random % (1 << conflicts.min(5)))).await;
+impl Read {
+    fn duration(&self) -> Duration {
+        self.moment.client.fastest_since(self.sent)
     }
-    Ok(())
+}
+
+/// Executes requests until the inbox is empty.
+struct Task {
+    shard: Arc<Shard>,
+    batch: Vec<Pending>,
+    is_finished: bool,
+}
+
+impl Task {
+    async fn run(mut self) {
+        let mut conflicts = None;
+        while self.refill() {
+            let batch = Vec::from_iter(self.batch.iter().map(|pending| &*pending.request));
+            let attempt = tokio::select! {
+                biased;
+                attempt = self.shard.attempt(&batch, &mut conflicts) => attempt,
+                () = self.shard.stalled.notified() => Ok(None),
+            };
+            let answers = match attempt {
+                Ok(None) => continue,
+                Ok(Some(outcomes)) => outcomes.into_iter().map(Ok).collect(),
+                Err(error) => {
+                    conflicts = None;
+                    vec![Err(error); batch.len()]
+                }
+            };
+            for (pending, answer) in self.batch.drain(..).zip(answers) {
+                // The caller may have left.
+                drop(pending.answer.send(answer));
+            }
+            self.shard.end_reservation(conflicts.take()).await;
+        }
+        self.shard.end_reservation(conflicts).await;
+    }
+
+    /// Takes the next batch, which precedes its read: a lease counts from before the request. Returns false if nobody waits.
+    fn refill(&mut self) -> bool {
+        let mut inbox = lock(&self.shard.inbox);
+        let (requests, mut additions) = (std::mem::take(&mut inbox.requests), 0);
+        for pending in std::mem::take(&mut self.batch).into_iter().chain(requests) {
+            if pending.answer.is_closed() {
+                continue;
+            }
+            let is_addition = pending.request.effect().is_limited();
+            additions += usize::from(is_addition);
+            if is_addition && additions > MAX_ADDITIONS {
+                inbox.requests.push_back(pending);
+            } else {
+                self.batch.push(pending);
+            }
+        }
+        self.is_finished = self.batch.is_empty();
+        inbox.has_task = !self.is_finished;
+        inbox.has_task
+    }
+}
+
+/// The task ends with its runtime. Callers on another one then ask again, which starts a new task.
+impl Drop for Task {
+    fn drop(&mut self) {
+        if !self.is_finished {
+            *lock(&self.shard.inbox) = Inbox::default();
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -9,20 +9,22 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use synod_lease::cas::{CasError, Moment, Observer};
-use synod_lease::table::{Claim, Entry, Id, Operation};
+use synod_lease::cas::{CasError, Moment};
+use synod_lease::table::{Acquire, Claim, Entry, Id, Operation, Refused};
 use tokio::time::{Instant, sleep};
 
 use super::contents::{Contents, key_of};
-use super::interface::{LockStore, in_time};
-use super::limits::Effect;
-use super::shard::{Change, Shard, Target};
+use super::interface::{LockStore, Stored, in_time};
+use super::queues::idle_interval;
+use super::request::{Action, Request};
+use super::shard::Shard;
 use crate::environment::Environment;
 use crate::error::LockError;
 use crate::grants::{Answer, Grants, POLL, Unanswered};
-use crate::holders::{LockHolder, holders, is_exempt};
+use crate::holders::{LockHolder, holders};
 use crate::list::{LockPage, page_of};
 use crate::locks::{Locks, granted_by};
+use crate::releases::Releases;
 use crate::retry::{DEFAULT_TIMEOUT, Retry};
 
 /// How many keys a listing reads at once.
@@ -32,15 +34,16 @@ impl Locks {
     /// Keeps locks in a database, without a cluster. The module [`store`](crate::store) says what that guarantees.
     pub fn on(store: impl LockStore) -> Self {
         let shards = Shards { store: Arc::new(store), shards: Arc::default(), is_trusted: false };
-        granted_by(Arc::new(shards), Environment::default())
+        granted_by(Arc::new(shards), Environment::default(), Releases::default())
     }
 
-    /// Lets the database's clock end leases, and takes a database without any trace of locks for a new one. Requests then don't wait one TTL
-    /// for a holder that crashed long ago, or on a first run. Most locks in a database work like this.
+    /// Lets the database's clock end leases, takes a database without any trace of locks for a new one, and takes PostgreSQL for complete after a
+    /// clean shutdown. Requests then don't wait one TTL for a holder that crashed long ago, on a first run, or after the database has slept.
+    /// Most locks in a database work like this.
     ///
-    /// In exchange, a lock can have two holders for up to one TTL if that clock steps forward, or if the database loses all its data, as Redis
-    /// without persistence does in a restart. Fencing tokens still grow. In a cluster this changes nothing, because the leader's monotonic
-    /// clock ends leases there.
+    /// In exchange, a lock can have two holders for up to one TTL if that clock steps forward, if the database loses all its data, as Redis
+    /// without persistence does in a restart, or if an older copy of PostgreSQL takes over that has the same timeline and was last shut down
+    /// cleanly. Fencing tokens still grow. In a cluster this changes nothing, because the leader's monotonic clock ends leases there.
     #[must_use]
     pub fn trust_server_clock(mut self) -> Self {
         self.grants = self.grants.trusting(true).unwrap_or(self.grants);
@@ -58,36 +61,37 @@ struct Shards {
 
 impl Shards {
     fn shard(&self, name: &str) -> Arc<Shard> {
-        let mut shards = self.shards.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(shards.entry(key_of(name)).or_default())
+        let (key, mut shards) = (key_of(name), self.shards.lock().unwrap_or_else(PoisonError::into_inner));
+        Arc::clone(shards.entry(key).or_insert_with(|| Arc::new(Shard::new(key, Arc::clone(&self.store)))))
     }
 
-    fn target<'a>(&'a self, name: &'a str) -> Target<'a> {
-        Target { store: &*self.store, name, trusts_clock: self.is_trusted, trusts_new: self.is_trusted }
-    }
-
-    /// Reads and decodes a key for a read-only request. Retries while the store is unavailable.
-    async fn look(&self, key: u8) -> Result<(Contents, Moment), LockError> {
+    /// Reads a key for a read-only request. Retries while the store is unavailable.
+    async fn read(&self, key: u8) -> Result<Stored, LockError> {
         let mut retry = Retry::within(DEFAULT_TIMEOUT);
         loop {
             match in_time(self.store.read(key)).await {
-                Ok(stored) => return Ok((Contents::decode(key, stored.value.as_deref())?, stored.moment())),
                 Err(LockError::Unavailable(_)) if retry.pause().await => {}
-                Err(error) => return Err(error),
+                read => return read,
             }
         }
     }
 
-    /// Repeats an update until the protocol has an answer.
-    async fn execute(&self, target: Target<'_>, effect: Effect, change: &Change<'_>) -> Answer {
-        let (shard, mut waits_since) = (self.shard(target.name), None);
+    async fn look(&self, key: u8) -> Result<(Contents, Moment), LockError> {
+        let stored = self.read(key).await?;
+        Ok((Contents::decode(key, stored.value.as_deref())?, stored.moment()))
+    }
+
+    /// Repeats a request until the protocol has an answer.
+    async fn execute(&self, name: &str, action: Action) -> Answer<Option<Claim>> {
+        let request = Arc::new(Request { name: name.to_owned(), action, is_trusted: self.is_trusted });
+        let (shard, mut waits_since) = (self.shard(name), None);
         loop {
-            match shard.update(target, effect, change).await? {
+            match shard.execute(&request).await? {
                 Ok(claim) => return Ok(Ok(claim)),
                 Err(CasError::Refused(refused)) => return Ok(Err(refused)),
                 Err(why) => {
                     let since = waits_since.get_or_insert_with(|| {
-                        tracing::info!("the lock {:?} has to wait for up to one TTL: {why}", target.name);
+                        tracing::info!("the lock {name:?} has to wait for up to one TTL: {why}");
                         Instant::now()
                     });
                     // Back off as the wait grows: after a restart of the store, all locks of this process may be polling here.
@@ -96,36 +100,44 @@ impl Shards {
             }
         }
     }
+
+    async fn execute_on_claim(&self, name: &str, action: Action) -> Answer {
+        Ok(self.execute(name, action).await?.and_then(|claim| claim.ok_or(Refused::Ended)))
+    }
 }
 
 #[async_trait]
 impl Grants for Shards {
     async fn ask(&self, name: &str, operation: Operation) -> Answer {
-        let effect = match operation {
-            Operation::Acquire(_) => Effect::Claims,
-            Operation::Renew(_) => Effect::Renews,
-            Operation::Attach { .. } | Operation::Transfer { .. } => Effect::Adds,
-            Operation::Release(_) | Operation::Revoke(_) => Effect::Removes,
-        };
-        let mut target = self.target(name);
-        target.trusts_clock |= matches!(&operation, Operation::Acquire(wanted) if is_exempt(&wanted.owner));
-        let change = |observer: &mut Observer, contents: &mut Contents, now| {
-            observer.apply(&mut contents.record, &operation, now)
-        };
-        self.execute(target, effect, &change).await
+        self.execute_on_claim(name, Action::Apply(operation)).await
     }
 
     async fn wait(&self, name: &str, id: Id) -> Answer {
         let shard = self.shard(name);
-        let written = shard.written.notified();
-        let Some(pause) = shard.pause(self.target(name), id).await? else {
-            return self.ask(name, Operation::Renew(id)).await;
-        };
-        tokio::select! {
-            () = written => {}
-            () = sleep(pause) => {}
+        let moved = shard.moved.notified();
+        match shard.pause(id) {
+            None => return self.ask(name, Operation::Renew(id)).await,
+            Some(Duration::ZERO) => {
+                self.execute(name, Action::Poll).await?.map(drop).map_err(LockError::from)?
+            }
+            Some(pause) => tokio::select! {
+                () = moved => {}
+                () = sleep(pause) => {}
+            },
         }
         Ok(Ok(Claim { id, token: None, term: Duration::ZERO }))
+    }
+
+    async fn withdraw(&self, wanted: &Acquire) -> Answer {
+        self.execute_on_claim(&wanted.name, Action::Withdraw(wanted.clone())).await
+    }
+
+    async fn hold(&self, wanted: &Acquire) -> Answer<()> {
+        Ok(self.execute(&wanted.name, Action::Hold(wanted.clone())).await?.map(drop))
+    }
+
+    fn reconnect(&self, name: &str) {
+        self.shard(name).stalled.notify_waiters();
     }
 
     async fn revoke(&self, holder: &LockHolder) -> Answer {
@@ -142,13 +154,13 @@ impl Grants for Shards {
 
     #[cfg(feature = "idgen")]
     async fn complete_since(&self, name: &str, _token: u64) -> Result<Duration, LockError> {
-        Ok(self.look(key_of(name)).await?.1.epoch)
+        // No token protects an id, so even a client that trusts the server doesn't rely on a clean shutdown.
+        Ok(self.read(key_of(name)).await?.epoch)
     }
 
     async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError> {
-        let (Contents { record, .. }, now) = self.look(key_of(name)).await?;
-        let running = holders(record.table(), name).into_iter().filter(|it| !record.seems_over(it.id, now));
-        Ok(running.map(|holder| LockHolder { lock: Some(name.to_owned()), ..holder }).collect())
+        let (contents, now) = self.look(key_of(name)).await?;
+        Ok(running(&contents, name, now))
     }
 
     async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, LockError> {
@@ -163,15 +175,30 @@ impl Grants for Shards {
         Ok(page_of(running, limit))
     }
 
+    async fn await_holders(&self, name: &str, known: &[LockHolder]) {
+        let since = Instant::now();
+        loop {
+            sleep(idle_interval(since.elapsed()).max(POLL)).await;
+            // The caller's own read reports an error.
+            let Ok(stored) = in_time(self.store.read(key_of(name))).await else { return };
+            let contents = Contents::decode(key_of(name), stored.value.as_deref());
+            if !contents.is_ok_and(|contents| running(&contents, name, stored.moment()) == known) {
+                return;
+            }
+        }
+    }
+
     async fn save(&self, name: &str, id: Id, number: u64, value: Vec<u8>) -> Answer {
-        let change = |observer: &mut Observer, contents: &mut Contents, now| {
-            observer.check(&contents.record, id, now)?;
-            Ok(contents.saved.save(contents.record.table(), id, number, value.clone())?)
-        };
-        self.execute(self.target(name), Effect::Adds, &change).await
+        self.execute_on_claim(name, Action::Save { id, number, value }).await
     }
 
     async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, LockError> {
         Ok(self.look(key_of(name)).await?.0.saved.get(name))
     }
+}
+
+/// The holders of a lock whose leases aren't over by the store's clock.
+fn running(Contents { record, .. }: &Contents, name: &str, now: Moment) -> Vec<LockHolder> {
+    let running = holders(record.table(), name).into_iter().filter(|it| !record.seems_over(it.id, now));
+    running.map(|holder| LockHolder { lock: Some(name.to_owned()), ..holder }).collect()
 }

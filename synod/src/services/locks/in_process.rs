@@ -1,14 +1,17 @@
 //! Locks for the tasks of one process, without a cluster.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
 use synod_lease::grantor::Clock;
 use synod_lease::local::{Local, LocalError};
-use synod_lease::table::{Claim, Id, Operation};
+use synod_lease::table::{Acquire, Claim, Id, Operation, Refused};
 use synod_locks::internal::{Answer, Grants, POLL, SavedValues, holders, page, read_clocks, unavailable};
 use synod_locks::{LockError, LockHolder, LockPage};
 use synod_transport::store::{StateStore as _, StoreError};
@@ -37,6 +40,37 @@ struct State {
 const SAVED: &str = "saved";
 /// The format of that record: [`SavedValues`] in postcard.
 const SAVED_VERSION: u32 = 2;
+/// The record with the [`Hold`] of each name, in postcard. Earlier releases ignore it.
+const HOLDS: &str = "holds";
+
+/// A minimum hold. It isn't a lease, because the next process would have to wait for its whole length before it granted any lock.
+#[derive(Serialize, Deserialize)]
+struct Hold {
+    owner: String,
+    /// In the wall clock's time since 1970.
+    during: Range<Duration>,
+}
+
+impl State {
+    fn hold(&mut self, wanted: Acquire) -> Answer<()> {
+        let now = Environment::default().wall_clock();
+        let stored = self.store.get(HOLDS).map_err(|error| unavailable(&error))?;
+        let holds = stored.map(|bytes| postcard::from_bytes::<BTreeMap<String, Hold>>(&bytes)).transpose();
+        let mut holds = holds
+            .map_err(|_| LockError::Unreadable("the record of minimum holds".to_owned()))?
+            .unwrap_or_default();
+        holds.retain(|_, hold| hold.during.contains(&now));
+        if let Some(Hold { owner, during }) =
+            holds.get(&wanted.name).filter(|hold| hold.owner != wanted.owner)
+        {
+            return Ok(Err(Refused::Held { by: owner.clone(), within: during.end - during.start }));
+        }
+        holds.insert(wanted.name, Hold { owner: wanted.owner, during: now..now.saturating_add(wanted.term) });
+        let bytes = postcard::to_stdvec(&holds).map_err(|error| unavailable(&error))?;
+        self.store.set(HOLDS, &bytes).map_err(|error| unavailable(&error))?;
+        Ok(Ok(()))
+    }
+}
 
 impl InProcess {
     pub(super) fn open(directory: &Path) -> Result<Self, LocalError> {
@@ -110,6 +144,11 @@ impl Grants for InProcess {
             () = sleep(next.min(term / 3).max(Duration::from_millis(1))) => {}
         }
         answer
+    }
+
+    async fn hold(&self, wanted: &Acquire) -> Answer<()> {
+        let wanted = wanted.clone();
+        self.with(move |state, _| state.hold(wanted)).await
     }
 
     async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError> {

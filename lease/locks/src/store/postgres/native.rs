@@ -4,73 +4,136 @@ use std::error::Error as _;
 use std::io;
 
 use async_trait::async_trait;
+#[cfg(feature = "postgres-rustls")]
+use tokio_postgres::config::{ChannelBinding, Host, SslMode, SslNegotiation};
 use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
 use tokio_postgres::{Client, Config, Error, SimpleQueryMessage, Socket};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::hosts::Hosts;
-use super::session::{Failure, Row, Session, primary};
+use super::session::{Driver, Failure, Row, Session};
+#[cfg(feature = "postgres-rustls")]
+use super::tls::Tls;
+use super::url;
 use crate::error::LockError;
 use crate::store::connection::{Connect, describe};
 
-/// Replaces the error of the URL parser, which can quote the URL with its password.
-const BAD_URL: &str = "the URL must look like `postgres://user:password@host:5432/database`, with special characters percent-encoded, \
-    and have only options that tokio-postgres knows; `sslrootcert` and `sslmode=verify-full` are not among them";
+const HANDSHAKE: &str = "error performing TLS handshake";
 
 struct Native {
     client: Client,
     _driver: AbortOnDropHandle<()>,
 }
 
-pub(super) fn connector<T>(url: &str, tls: T) -> Result<Connect<Box<dyn Session>>, LockError>
+/// Connects as the URL says.
+#[cfg(feature = "postgres-rustls")]
+pub(super) fn connector(url: &str) -> Result<Connect<Session>, LockError> {
+    let (url, options) = url::split(url);
+    let config = url::parse(&url)?;
+    let tls = Tls::new(options, config.get_channel_binding() == ChannelBinding::Require)?;
+    if config.get_ssl_negotiation() == SslNegotiation::Direct && tls.attempts().0 != SslMode::Require {
+        return Err(LockError::Unusable(
+            "`sslnegotiation=direct` needs `sslmode=require`, or a stricter one".to_owned(),
+        ));
+    }
+    each_host(config, move |config| open_with_rustls(config, tls.clone()))
+}
+
+/// Connects without TLS, if the URL allows that.
+#[cfg(not(feature = "postgres-rustls"))]
+pub(super) fn connector(url: &str) -> Result<Connect<Session>, LockError> {
+    let (url, options) = url::split(url);
+    if options
+        .iter()
+        .any(|(name, value)| *name != "sslmode" || !["disable", "allow", "prefer"].contains(&value.as_str()))
+    {
+        let why =
+            "the URL asks for TLS: enable the feature `postgres-rustls`, or use `Postgres::connect_with_tls`";
+        return Err(LockError::Unusable(why.to_owned()));
+    }
+    connector_with(&url, tokio_postgres::NoTls)
+}
+
+pub(super) fn connector_with<T>(url: &str, tls: T) -> Result<Connect<Session>, LockError>
 where
     T: MakeTlsConnect<Socket, Stream: Send, TlsConnect: Send> + Clone + Send + Sync + 'static,
     <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
 {
-    let hosts = Hosts::of(url.parse().map_err(|error| bad_url(&error))?)?;
+    each_host(url::parse(url)?, move |config| open(config, tls.clone()))
+}
+
+fn each_host<F>(
+    config: Config,
+    open: impl Fn(Config) -> F + Clone + Send + Sync + 'static,
+) -> Result<Connect<Session>, LockError>
+where
+    F: Future<Output = Result<Session, LockError>> + Send,
+{
+    let hosts = Hosts::of(config)?;
     Ok(Box::new(move || {
-        let (hosts, tls) = (hosts.clone(), tls.clone());
-        let open = move |config: Config| {
-            let tls = tls.clone();
-            async move {
-                let (client, connection) = config.connect(tls).await.map_err(|error| failure(&error))?;
-                let driver = tokio::spawn(async move {
-                    if let Err(error) = connection.await {
-                        tracing::debug!("{}", describe("PostgreSQL", &error));
-                    }
-                });
-                primary(Box::new(Native { client, _driver: AbortOnDropHandle::new(driver) })).await
-            }
-        };
+        let (hosts, open) = (hosts.clone(), open.clone());
         Box::pin(async move { hosts.first(&open).await })
     }))
 }
 
-#[async_trait]
-impl Session for Native {
-    async fn query(&self, sql: String) -> Result<Row, Failure> {
-        let messages = self.client.simple_query(&sql).await.map_err(|error| failure(&error))?;
-        let last = messages.iter().rev().find_map(|message| match message {
-            SimpleQueryMessage::Row(row) => Some(row),
-            _ => None,
-        });
-        let Some(row) = last else { return Ok(Row::new()) };
-        (0..row.len())
-            .map(|at| Ok(row.try_get(at).map_err(|error| failure(&error))?.map(str::to_owned)))
-            .collect()
-    }
+async fn open<T>(config: Config, tls: T) -> Result<Session, LockError>
+where
+    T: MakeTlsConnect<Socket, Stream: Send + 'static>,
+{
+    let (client, connection) = config.connect(tls).await.map_err(|error| failure(&error))?;
+    let driver = tokio::spawn(async move {
+        if let Err(error) = connection.await {
+            tracing::debug!("{}", describe("PostgreSQL", &error));
+        }
+    });
+    Session::with_primary(Box::new(Native { client, _driver: AbortOnDropHandle::new(driver) })).await
 }
 
-/// Names an unknown option only if it can't be part of a password.
-fn bad_url(error: &Error) -> LockError {
-    let why = error.source().map(ToString::to_string).unwrap_or_default();
-    let option = why.strip_prefix("unknown option `").and_then(|rest| rest.strip_suffix('`'));
-    LockError::Unusable(
-        match option.filter(|it| it.chars().all(|c| c.is_ascii_lowercase() || "_-".contains(c))) {
-            Some(option) => format!("remove the option `{option}`: {BAD_URL}"),
-            None => BAD_URL.to_owned(),
-        },
-    )
+/// Like libpq, uses no TLS on a Unix socket. With `allow` and `prefer`, it tries the other way if the server refuses the first.
+#[cfg(feature = "postgres-rustls")]
+async fn open_with_rustls(mut config: Config, tls: Tls) -> Result<Session, LockError> {
+    let (first, second) = match (config.get_hosts(), config.get_hostaddrs()) {
+        ([], [address, ..]) => {
+            // A handshake needs a name.
+            config.host(address.to_string());
+            tls.attempts()
+        }
+        ([Host::Tcp(_), ..], _) | (_, [_, ..]) => tls.attempts(),
+        _ => (SslMode::Disable, None),
+    };
+    let attempt = async |mode| {
+        let mut config = config.clone();
+        config.ssl_mode(mode);
+        match mode {
+            SslMode::Disable => open(config, tokio_postgres::NoTls).await,
+            _ => open(config, tls.connector()?).await,
+        }
+    };
+    let (earlier, second) = match (attempt(first).await, second) {
+        (Err(LockError::Unusable(why)), Some(second)) => (why, second),
+        (Err(LockError::Unavailable(why)), Some(second)) if why.contains(HANDSHAKE) => {
+            return attempt(second).await.map_err(|_| LockError::Unavailable(why));
+        }
+        (session, _) => return session,
+    };
+    attempt(second).await.map_err(|error| match error {
+        LockError::Unusable(why) if why != earlier => LockError::Unusable(format!("{earlier}; {why}")),
+        error => error,
+    })
+}
+
+#[async_trait]
+impl Driver for Native {
+    async fn query(&mut self, sql: String) -> Result<Vec<Row>, Failure> {
+        let messages = self.client.simple_query(&sql).await.map_err(|error| failure(&error))?;
+        let rows = messages.iter().filter_map(|message| match message {
+            SimpleQueryMessage::Row(row) => {
+                Some((0..row.len()).map(|at| Ok(row.try_get(at)?.map(str::to_owned))).collect())
+            }
+            _ => None,
+        });
+        rows.collect::<Result<_, Error>>().map_err(|error| failure(&error))
+    }
 }
 
 /// The driver's own errors have no public kind, so their text tells them apart.
@@ -84,12 +147,12 @@ fn failure(error: &Error) -> Failure {
     let is_refused = io_error.is_some_and(|error| error.kind() == io::ErrorKind::InvalidData);
     Failure::from(match error.to_string().as_str() {
         "invalid configuration" | "authentication error" => LockError::Unusable(why),
-        "error performing TLS handshake" if is_refused || why.contains("certificate") => {
+        HANDSHAKE if is_refused || why.contains("certificate") || why.contains("no hostname") => {
             LockError::Unusable(why)
         }
         _ if why.contains("does not support TLS") || why.contains("no TLS implementation") => {
             LockError::Unusable(format!(
-                "{why}; `sslmode=require` needs a server with TLS, and a connector for `Postgres::connect_with_tls`"
+                "{why}; `sslmode=require` needs a server with TLS, and the feature `postgres-rustls` or a connector for `Postgres::connect_with_tls`"
             ))
         }
         _ => LockError::Unavailable(why),

@@ -5,16 +5,15 @@ use std::sync::{Arc, OnceLock};
 use async_trait::async_trait;
 use sqlx::error::DatabaseError;
 use sqlx::{AssertSqlSafe, Connection as _, Error, PgConnection, PgPool, Row as _};
-use tokio::sync::Mutex;
 
-use super::session::{Failure, Row, Session, primary};
+use super::session::{Driver, Failure, Row, Session};
 use super::statements::literal;
 use crate::error::LockError;
 use crate::store::connection::{Connect, describe};
 use crate::store::interface::in_time;
 
 /// A connection that has left its pool. If a cancelled call returned it, it could hang in the hands of the application.
-struct Detached(Mutex<PgConnection>);
+struct Detached(PgConnection);
 
 struct Source {
     pool: PgPool,
@@ -22,7 +21,7 @@ struct Source {
     setup: OnceLock<String>,
 }
 
-pub(super) fn connector(pool: PgPool) -> Connect<Box<dyn Session>> {
+pub(super) fn connector(pool: PgPool) -> Connect<Session> {
     let source = Arc::new(Source { pool, setup: OnceLock::new() });
     Box::new(move || {
         let source = Arc::clone(&source);
@@ -31,16 +30,16 @@ pub(super) fn connector(pool: PgPool) -> Connect<Box<dyn Session>> {
 }
 
 impl Source {
-    async fn connect(&self) -> Result<Box<dyn Session>, LockError> {
+    async fn connect(&self) -> Result<Session, LockError> {
         let (pool, mut idle) = (&self.pool, self.pool.num_idle());
         let is_exhausted = idle == 0 && pool.size() >= pool.options().get_max_connections();
         if let Some(setup) = self.setup.get().filter(|_| is_exhausted) {
             let connection = PgConnection::connect_with(&pool.connect_options()).await;
-            let session = open(connection.map_err(|error| failure(&error))?).await?;
+            let mut session = open(connection.map_err(|error| failure(&error))?).await?;
             session.query(setup.clone()).await?;
             return Ok(session);
         }
-        let session = loop {
+        let mut session = loop {
             match open(pool.acquire().await.map_err(|error| failure(&error))?.detach()).await {
                 // After a failover, all idle connections may lead to the former primary.
                 Err(LockError::Unavailable(_)) if idle > 0 => idle -= 1,
@@ -57,25 +56,26 @@ impl Source {
             )
         };
         self.setup.get_or_init(|| {
-            ["role", "search_path"].into_iter().zip(values.iter().flatten()).map(set).collect()
+            ["role", "search_path"].into_iter().zip(values.iter().flatten().flatten()).map(set).collect()
         });
         Ok(session)
     }
 }
 
-async fn open(connection: PgConnection) -> Result<Box<dyn Session>, LockError> {
-    primary(Box::new(Detached(Mutex::new(connection)))).await
+async fn open(connection: PgConnection) -> Result<Session, LockError> {
+    Session::with_primary(Box::new(Detached(connection))).await
 }
 
 #[async_trait]
-impl Session for Detached {
-    async fn query(&self, sql: String) -> Result<Row, Failure> {
-        let connection = &mut *self.0.lock().await;
+impl Driver for Detached {
+    async fn query(&mut self, sql: String) -> Result<Vec<Row>, Failure> {
         // `statements` quotes all names, and encodes all values.
-        let rows =
-            sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await.map_err(|error| failure(&error))?;
-        let Some(row) = rows.last() else { return Ok(Row::new()) };
-        (0..row.len()).map(|at| row.try_get_unchecked(at).map_err(|error| failure(&error))).collect()
+        let rows = sqlx::raw_sql(AssertSqlSafe(sql))
+            .fetch_all(&mut self.0)
+            .await
+            .map_err(|error| failure(&error))?;
+        let texts = rows.iter().map(|row| (0..row.len()).map(|at| row.try_get_unchecked(at)).collect());
+        texts.collect::<Result<_, _>>().map_err(|error| failure(&error))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 
+use crate::environment::Environment;
 use crate::error::LockError;
 
 pub(super) const UNDEFINED_TABLE: &str = "42P01";
@@ -16,22 +17,45 @@ const PERMANENT_IN_POOLER: [&str; 4] =
     ["authentication failed", "no such database", "no such user", "unsupported startup parameter"];
 
 pub(super) const STANDBY: &str = "this PostgreSQL server is a standby, and locks need the primary";
+const FOREIGN_ANSWER: &str = "PostgreSQL: the answer is that of another query; PgBouncer 1.18 mixes them up if another client pipelines its queries, so upgrade it";
 
 /// The columns of a row, as text.
 pub(super) type Row = Vec<Option<String>>;
 
 #[async_trait]
-pub(super) trait Session: Send + Sync {
-    /// Runs statements in one transaction and one round trip, with the simple query protocol. Returns the last row.
-    async fn query(&self, sql: String) -> Result<Row, Failure>;
+pub(super) trait Driver: Send {
+    /// Runs statements in one transaction and one round trip, with the simple query protocol. Returns the rows of all of them.
+    async fn query(&mut self, sql: String) -> Result<Vec<Row>, Failure>;
 }
 
-/// Passes on a session with the primary. The error is temporary, because a failover may be under way.
-pub(super) async fn primary(session: Box<dyn Session>) -> Result<Box<dyn Session>, LockError> {
-    let row = session.query("select 'primary' where not pg_is_in_recovery()".to_owned()).await?;
-    if row.is_empty() { Err(LockError::Unavailable(STANDBY.to_owned())) } else { Ok(session) }
+/// A connection whose answers prove to which query they belong. A pooler can deliver the answer that another client has left behind, and
+/// that of another swap could grant a lock twice.
+pub(super) struct Session {
+    driver: Box<dyn Driver>,
+    /// Starts at a random number.
+    last_query: u64,
 }
 
+impl Session {
+    /// Accepts only the primary. The error is temporary, because a failover may be under way.
+    pub(super) async fn with_primary(driver: Box<dyn Driver>) -> Result<Self, LockError> {
+        let mut session = Self { driver, last_query: Environment::default().random()? };
+        let rows = session.query("select 'primary' where not pg_is_in_recovery()".to_owned()).await?;
+        if rows.is_empty() { Err(LockError::Unavailable(STANDBY.to_owned())) } else { Ok(session) }
+    }
+
+    pub(super) async fn query(&mut self, sql: String) -> Result<Vec<Row>, Failure> {
+        self.last_query = self.last_query.wrapping_add(1);
+        let tag = format!("{:x}", self.last_query);
+        let mut rows = self.driver.query(format!("{sql}; select '{tag}'")).await?;
+        if rows.pop() != Some(vec![Some(tag)]) {
+            return Err(LockError::Unavailable(FOREIGN_ANSWER.to_owned()).into());
+        }
+        Ok(rows)
+    }
+}
+
+#[derive(Clone)]
 pub(super) struct Failure {
     /// The SQLSTATE, if the server has answered.
     code: Option<String>,
@@ -57,6 +81,10 @@ impl Failure {
             _ => LockError::Unavailable(why),
         };
         Self { code: Some(code.to_owned()), error }
+    }
+
+    pub(super) fn is_from_server(&self) -> bool {
+        self.code.is_some()
     }
 
     pub(super) fn is(&self, code: &str) -> bool {

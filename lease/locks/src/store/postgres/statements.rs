@@ -9,20 +9,30 @@
 //!
 //! All this ends with the transaction, so it works through a pooler. Only the simple query protocol sends several statements in one round trip
 //! with each driver. It has no parameters, so values are sent in hexadecimal, and names are quoted.
+//!
+//! The table of the locks has further rows, which clients of releases 4 and 5 never read: [`ORIGIN`], and the [`RESERVATIONS`].
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::session::{Row, STANDBY};
 use crate::environment::Environment;
 use crate::error::LockError;
 use crate::store::connection::{from_micros, to_micros};
-use crate::store::interface::Stored;
+use crate::store::interface::MAX_RESERVATION;
 
 /// How many writes of all clients can run at once.
 const LANES: u8 = 16;
 const DEFAULT_TABLE: &str = "synod_locks";
 /// PostgreSQL cuts longer names.
 const MAX_NAME: usize = 63;
+
+/// The key of a row with four numbers as text: the origin (see [`Statements::note_origin`]), the epoch that it belongs to, the timeline, and the
+/// transaction that wrote the row.
+const ORIGIN: i16 = -1;
+/// Added to a key, gives the row of its reservation. That is empty, or has three big-endian numbers of eight bytes: since when the client has been
+/// losing swaps, when the reservation ends, and the client's id.
+const RESERVATIONS: i16 = 256;
 
 /// The time in microseconds. An epoch begins with its first request: even a server that has been up for long may just have replaced another.
 const NOW: &str = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
@@ -56,7 +66,23 @@ pub(super) struct Found {
     pub(super) value: Option<Vec<u8>>,
     pub(super) epoch: Option<Duration>,
     pub(super) now: Duration,
-    pub(super) is_only_epoch: bool,
+    pub(super) origin: Option<Duration>,
+    /// When the earliest other epoch in the table began.
+    pub(super) oldest_epoch: Option<Duration>,
+}
+
+pub(super) struct Swap {
+    pub(super) key: u8,
+    pub(super) epoch: Duration,
+    pub(super) old: Option<Vec<u8>>,
+    pub(super) new: Vec<u8>,
+    pub(super) ends_reservation: bool,
+}
+
+impl Swap {
+    pub(super) fn size(&self) -> usize {
+        self.old.as_ref().map_or(0, Vec::len) + self.new.len()
+    }
 }
 
 impl Statements {
@@ -88,19 +114,23 @@ impl Statements {
         })
     }
 
-    /// Reads a key, the epoch, and what speaks against this server. [`decode`](Self::decode) takes the row.
-    pub(super) fn read(&self, key: u8) -> String {
+    /// Returns a row for each key, with its value, the epoch, and what speaks against this server. [`decode`](Self::decode) takes the row without its key.
+    pub(super) fn read(&self, keys: &BTreeSet<u8>) -> String {
         let Self { locks, epochs, server, syncs, .. } = self;
         let tables = format!("({}::regclass, {}::regclass)", literal(locks), literal(epochs));
+        let (large, keys) =
+            (2048 / keys.len().max(1), Vec::from_iter(keys.iter().map(u8::to_string)).join(","));
         format!(
-            "{} select (select encode(value, 'hex') from {locks} where key = {key}),
+            "{} select wanted::text, (select encode(value, 'hex') from {locks} where key = wanted),
                 (select began::text from {epochs} where server = {server}), {NOW}::text,
-                (select 'older' from {epochs} where server <> ({server}) limit 1),
+                (select encode(value, 'escape') from {locks} where key = {ORIGIN}),
+                (select min(began)::text from {epochs} where server <> ({server})),
                 case when pg_is_in_recovery() then 'standby' when not {syncs} then 'fsync'
                     when exists (select from pg_subscription_rel where srrelid in {tables}) and {SUBSCRIBES} then 'subscriber'
                     else (select max(case when relpersistence <> 'p' then 'unlogged' when not relhasindex then 'no key' end)
                         from pg_class where oid in {tables}) end,
-                (select {SEND_IN_TIME} from {locks} where key = {key} and octet_length(value) > 2048)",
+                (select {SEND_IN_TIME} from {locks} where key = wanted and octet_length(value) > {large})
+                from unnest('{{{keys}}}'::smallint[]) wanted",
             guard(self.id)
         )
     }
@@ -108,38 +138,83 @@ impl Statements {
     pub(super) fn decode(&self, row: Row) -> Result<Found, LockError> {
         let malformed =
             || LockError::Unusable(format!("{} has other columns than a table of locks", self.locks));
-        let [value, epoch, now, older, problem, _] = row.try_into().map_err(|_| malformed())?;
+        let [value, epoch, now, note, oldest, problem, _] = row.try_into().map_err(|_| malformed())?;
         if let Some(problem) = problem {
             return Err(explain(&problem));
         }
         let time = |micros: String| from_micros(micros.parse().map_err(|_| malformed())?);
+        let origin = note.as_deref().and_then(|note| match Vec::from_iter(note.split(' '))[..] {
+            [origin, of, ..] if Some(of) == epoch.as_deref() => Some(origin.to_owned()),
+            _ => None,
+        });
         Ok(Found {
-            value: value.map(|value| from_hex(&value).ok_or_else(malformed)).transpose()?,
+            value: value.map(|value| hex::decode(value).map_err(|_| malformed())).transpose()?,
             epoch: epoch.map(time).transpose()?,
             now: time(now.ok_or_else(malformed)?)?,
-            is_only_epoch: older.is_none(),
+            origin: origin.map(time).transpose()?,
+            oldest_epoch: oldest.map(time).transpose()?,
         })
     }
 
-    /// Returns how many rows it has written, and a second column that is null unless row-level security applies.
-    pub(super) fn swap(&self, key: u8, read: &Stored, value: &[u8]) -> String {
-        let Self { locks, epochs, server, syncs, .. } = self;
-        let (began, value) = (to_micros(read.epoch), bytes(value));
-        let may_write =
-            format!("exists (select from {epochs} where server = {server} and began = {began}) and {syncs}");
-        let write = match read.value.as_deref().map(bytes) {
-            Some(old) => format!(
-                "update {locks} set value = {value} where key = {key} and value = {old} and {may_write}"
-            ),
-            None => {
-                format!("insert into {locks} select {key}, {value} where {may_write} on conflict do nothing")
-            }
-        };
+    /// Returns a row for each swap: its key, how many rows it has written, and null unless row-level security applies. The keys must differ.
+    pub(super) fn swap(&self, mut swaps: Vec<&Swap>) -> String {
+        let Self { locks, epochs, server, syncs, id, .. } = self;
+        // Transactions that wait for rows in the same order can't deadlock.
+        swaps.sort_by_key(|swap| swap.key);
+        let mut sql = self.writing(swaps.first().map_or(0, |swap| swap.key));
+        for Swap { key, epoch, old, new, .. } in &swaps {
+            let may_write = format!(
+                "exists (select from {epochs} where server = {server} and began = {}) and {syncs}
+                    and not exists (select from {locks} where key = {} and {})",
+                to_micros(*epoch),
+                reservation_of(*key),
+                self.is_reserved_by_other("value")
+            );
+            // A row that another transaction has locked must not hold up the other keys.
+            let row = match swaps.len() {
+                1 => key.to_string(),
+                _ => format!("(select key from {locks} where key = {key} for update skip locked)"),
+            };
+            let write = match (old.as_deref().map(bytes), bytes(new)) {
+                (Some(old), new) => format!(
+                    "update {locks} set value = {new} where key = {row} and value = {old} and {may_write}"
+                ),
+                (None, new) => format!(
+                    "insert into {locks} select {key}, {new} where {may_write} on conflict do nothing"
+                ),
+            };
+            sql += &format!(
+                "with written as ({write} returning key)
+                    select '{key}', count(*)::text, nullif(row_security_active({}), false)::text from written;",
+                literal(locks)
+            );
+        }
+        for key in swaps.iter().filter(|swap| swap.ends_reservation).map(|swap| reservation_of(swap.key)) {
+            sql += &format!(
+                "update {locks} set value = '' where key = {key} and substr(value, 17) = int8send({id}::bigint);"
+            );
+        }
+        sql
+    }
+
+    /// See [`LockStore::reserve`](crate::store::LockStore::reserve). A reservation needn't be durable.
+    pub(super) fn reserve(&self, key: u8, since: Duration, duration: Duration) -> String {
+        let (Self { locks, id, .. }, since, duration) = (self, to_micros(since), to_micros(duration));
         format!(
-            "{} with written as ({write} returning key)
-                select count(*)::text, nullif(row_security_active({}), false)::text from written",
-            self.writing(key),
-            literal(locks)
+            "{} set local synchronous_commit = off;
+            insert into {locks} as reserved values ({}, int8send({since}::bigint) || int8send({NOW} + {duration}) || int8send({id}::bigint))
+                on conflict (key) do update set value = excluded.value where excluded.value < reserved.value or not ({})",
+            guard(self.id + 1),
+            reservation_of(key),
+            self.is_reserved_by_other("reserved.value")
+        )
+    }
+
+    /// A reservation that ends too far ahead is from before a step of the clock.
+    fn is_reserved_by_other(&self, value: &str) -> String {
+        let (id, longest) = (self.id, to_micros(MAX_RESERVATION));
+        format!(
+            "substr({value}, 9, 8) between int8send({NOW}) and int8send({NOW} + {longest}) and substr({value}, 17) <> int8send({id}::bigint)"
         )
     }
 
@@ -161,6 +236,30 @@ impl Statements {
         )
     }
 
+    /// Notes the origin of the current epoch: the earliest epoch from which only clean shutdowns lead to it. An epoch takes the origin of the
+    /// one before if all of this holds:
+    ///
+    /// - The server has started without recovery, which follows a crash, a base backup and a promotion.
+    /// - The timeline is the same, so no promotion came before the shutdown.
+    /// - The row is the original, and not from a dump, because its `xmin` is the transaction that it names.
+    ///
+    /// The note needn't be durable, because a crash ends the chain anyway.
+    pub(super) fn note_origin(&self) -> String {
+        let Self { locks, epochs, server, .. } = self;
+        format!(
+            "{} set local synchronous_commit = off;
+                insert into {locks} as noted select {ORIGIN}, decode(concat_ws(' ', coalesce((
+                    select split_part(note, ' ', 1) from (select encode(value, 'escape') note, xmin writer from {locks} where key = {ORIGIN}) earlier
+                    where pg_last_wal_replay_lsn() is null and note = concat_ws(' ', split_part(note, ' ', 1),
+                        (select max(began) from {epochs} where server <> ({server})), timeline_id, writer)
+                ), began::text), began, timeline_id, txid_current() % 4294967296), 'escape')
+                from {epochs}, pg_control_checkpoint() where server = {server}
+                on conflict (key) do update set value = excluded.value
+                where split_part(encode(noted.value, 'escape'), ' ', 2) <> split_part(encode(excluded.value, 'escape'), ' ', 2)",
+            guard(self.id + 1)
+        )
+    }
+
     pub(super) fn create(&self) -> String {
         format!("{} {}", self.writing(0), self.create)
     }
@@ -173,6 +272,10 @@ impl Statements {
             guard(self.id + 1)
         )
     }
+}
+
+fn reservation_of(key: u8) -> i16 {
+    RESERVATIONS + i16::from(key)
 }
 
 /// Begins a transaction, unless an earlier one with this id is still running. With a higher isolation level, concurrent swaps would be errors.
@@ -236,10 +339,5 @@ pub(super) fn literal(text: &str) -> String {
 }
 
 fn bytes(value: &[u8]) -> String {
-    let digits = value.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    format!("decode('{}', 'hex')", String::from_iter(digits.filter_map(|it| char::from_digit(it.into(), 16))))
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
+    format!("decode('{}', 'hex')", hex::encode(value))
 }

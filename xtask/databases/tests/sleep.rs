@@ -1,0 +1,80 @@
+//! A PostgreSQL server that is shut down while it is idle.
+
+use std::time::Duration;
+
+use synod::Locks;
+use tokio::time::timeout;
+
+use crate::crashes::process;
+use crate::judge::{WAIT, soon};
+use crate::server::{Kind, Server};
+
+/// Whoever waits for this TTL fails the test.
+const LONG: Duration = Duration::from_secs(600);
+const SHORT: Duration = Duration::from_secs(1);
+
+async fn trusting(server: &Server) -> Locks {
+    server.kind.locks(server.address, LONG).await.trust_server_clock()
+}
+
+async fn sleep_and_wake(server: &mut Server) {
+    server.stop();
+    server.start().await;
+}
+
+async fn assert_waits(server: &Server) {
+    timeout(SHORT, trusting(server).await.try_lock("b")).await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_runs_at_once_after_each_clean_shutdown() {
+    let mut server = soon(Server::new(Kind::Postgres, &[])).await;
+    let exits = async |locks: Locks| locks.trust_server_clock().try_lock("a").await.unwrap().token();
+    let mut last = process(&server, 5 * SHORT, exits).await;
+    let (locks, holder) = (trusting(&server).await, trusting(&server).await.lock("held").await.unwrap());
+    WAIT.until_async(async || locks.holders("a").await.unwrap().is_empty()).await;
+    for _ in 0..3 {
+        sleep_and_wake(&mut server).await;
+        let token = soon(trusting(&server).await.run("a", async |held| held.token())).await.unwrap();
+        assert!(token > std::mem::replace(&mut last, token));
+        trusting(&server).await.try_lock("held").await.unwrap_err();
+    }
+    holder.renew().await.unwrap();
+    // A client of release 5 comes first.
+    sleep_and_wake(&mut server).await;
+    let epoch =
+        "insert into synod_lock_epochs select extract(epoch from pg_postmaster_start_time()) || '/' ||
+        pg_relation_filenode('synod_locks'), (extract(epoch from clock_timestamp()) * 1000000)::bigint";
+    server.execute(epoch, "").await;
+    soon(trusting(&server).await.lock("a")).await.unwrap().release().await;
+    // A client that doesn't trust the server waits.
+    timeout(SHORT, server.kind.locks(server.address, LONG).await.try_lock("b")).await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_waits_if_something_may_be_lost() {
+    let mut server = soon(Server::new(Kind::Postgres, &[])).await;
+    soon(trusting(&server).await.lock("a")).await.unwrap().release().await;
+    assert_waits(&soon(server.restored()).await).await;
+    // A clean shutdown hides no earlier failover, even if no client has seen that.
+    let mut replica = soon(server.replica()).await;
+    replica.promote().await;
+    sleep_and_wake(&mut replica).await;
+    assert_waits(&replica).await;
+    // Nor does it end the wait after a crash.
+    server.restart().await;
+    assert_waits(&server).await;
+    sleep_and_wake(&mut server).await;
+    assert_waits(&server).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_waits_after_the_rows_were_restored() {
+    let mut server = soon(Server::new(Kind::Postgres, &[])).await;
+    soon(trusting(&server).await.lock("a")).await.unwrap().release().await;
+    let restore =
+        "create table dump as table synod_locks; truncate synod_locks; insert into synod_locks table dump";
+    server.execute(restore, "").await;
+    sleep_and_wake(&mut server).await;
+    assert_waits(&server).await;
+}
