@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use rslock::LockManager;
-use synod::Locks;
-use synod::lock_store::{Postgres, Redis};
 use synod_benches::figure::Row;
 use synod_benches::runner::{print, summarize};
 use synod_kit::{Process, eventually, ports};
+use synod_locks::Locks;
+use synod_locks::store::{Postgres, Redis};
 use tokio::task::JoinSet;
 
 const TTL: Duration = Duration::from_secs(15);
@@ -38,8 +38,8 @@ impl Database {
 
     fn name(&self) -> &'static str {
         match self {
-            Self::Redis(_) => "synod-lease in Redis",
-            Self::Postgres(_) => "synod-lease in PostgreSQL",
+            Self::Redis(_) => "synod-locks in Redis",
+            Self::Postgres(_) => "synod-locks in PostgreSQL",
         }
     }
 }
