@@ -72,12 +72,14 @@ impl Device {
         hard_state: Option<HardState>,
     ) -> Result<Self, WalError> {
         let checkpoint = Checkpoint { hard_state, ..Checkpoint::default() };
-        let (head, handle) = new_segment(&*files, dir, 1, 0, segment_bytes, &checkpoint)?;
+        let (offset, space) = (SEGMENT_HEAD + CHECKPOINT, SpaceWait::default());
+        let (path, sizes) = (dir.join(segment_name(1)), (segment_bytes, offset + RESERVE));
+        let create = |size| new_segment(&*files, dir, 1, 0, size, &checkpoint);
+        let (head, handle) = space.allocate((&*files, &path), sizes, false, create)?;
         sync_name(&*files, dir, 1)?;
-        let offset = SEGMENT_HEAD + CHECKPOINT;
         let segments = VecDeque::from([1]);
         let synced = offset as u64;
-        let (dir, damaged, space) = (dir.into(), Vec::new(), SpaceWait::default());
+        let (dir, damaged) = (dir.into(), Vec::new());
         Ok(Self {
             files,
             dir,
@@ -165,13 +167,10 @@ impl Device {
         let doubled = usize::try_from(self.head.size).unwrap_or(usize::MAX).saturating_mul(2);
         let size =
             self.segment_bytes.min(if self.shrinks { SMALL_SEGMENT } else { doubled.max(SMALL_SEGMENT) });
-        let (head, handle) = self.space.allocate((size.max(least), least), makes_room, |size| {
+        let (path, sizes) = (self.dir.join(segment_name(sequence)), (size.max(least), least));
+        let (head, handle) = self.space.allocate((&*self.files, &path), sizes, makes_room, |size| {
             let size = size.next_multiple_of(4096);
-            let created = new_segment(&*self.files, &self.dir, sequence, end, size, &self.checkpoint);
-            if created.as_ref().is_err_and(WalError::is_full) {
-                owned::discard(&*self.files, &self.dir.join(segment_name(sequence)))?;
-            }
-            created
+            new_segment(&*self.files, &self.dir, sequence, end, size, &self.checkpoint)
         })?;
         sync_name(&*self.files, &self.dir, sequence)?;
         // Now that the successor is durable, the old segment may say that it has one.

@@ -70,6 +70,10 @@ pub(crate) trait Files: Send + Sync {
     fn kind(&self, path: &Path) -> io::Result<FileKind>;
     /// Creates a file of `size` zeros, replacing a regular file of that name.
     fn create(&self, path: &Path, size: u64) -> io::Result<Arc<dyn Handle>>;
+    /// How many bytes new files in this directory may take, if the file system tells. A quota may allow fewer.
+    fn free_bytes(&self, _dir: &Path) -> Option<u64> {
+        None
+    }
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn Handle>>;
     /// Renames a file, replacing any file of the new name.
@@ -122,6 +126,11 @@ impl Files for RealFiles {
             }
         }
         Ok(())
+    }
+
+    #[cfg(unix)]
+    fn free_bytes(&self, dir: &Path) -> Option<u64> {
+        os::free_bytes(dir)
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {

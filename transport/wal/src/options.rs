@@ -4,7 +4,8 @@ use crate::error::WalError;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
     /// Size of a preallocated segment file: 4 KiB to 1 GiB. A group commit that doesn't fit gets a larger segment of its own. After a smaller
-    /// segment, such as when the log has shrunk, sizes double from 1 MiB until they reach this value.
+    /// segment, such as when the log has shrunk, sizes double from 1 MiB until they reach this value. A segment is smaller if it would take more
+    /// than half of the disk's free space.
     pub segment_bytes: usize,
     /// Once this many bytes of batches wait for the disk, the log accepts no more: 1 byte to 256 MiB. The last batch may
     /// exceed it. A [`Wal`](crate::Wal) then blocks until there is room. The stores that never block return `StoreError::Full`.

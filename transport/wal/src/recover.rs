@@ -376,6 +376,7 @@ pub(crate) fn open(
         checked_at: None,
         space: SpaceWait::default(),
     };
+    device.space.note_free(device.files.free_bytes(dir));
     if !scan.ends_with_mark && (scan.valid_end + RESERVE) as u64 <= head.size {
         device.write_mark()?;
     }

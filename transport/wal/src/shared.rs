@@ -27,9 +27,9 @@
 //!
 //! # Reclaiming space
 //!
-//! The underlying log is purged as far as it holds nothing live. Once its garbage exceeds the live bytes by a segment, a thread *rewrites*
-//! the live entries and headers of the oldest part: it appends them again, as ordinary records. The purge follows them in the same log, so
-//! no segment is removed before the copies are durable. `spec/SharedLog.tla` specifies this.
+//! The underlying log is purged as far as it holds nothing live. Once its garbage exceeds the live bytes by a segment, or by a quarter of
+//! the disk's free space, a thread *rewrites* the live entries and headers of the oldest part: it appends them again, as ordinary records.
+//! The purge follows them in the same log, so no segment is removed before the copies are durable. `spec/SharedLog.tla` specifies this.
 //!
 //! Only a part that is more than half garbage is rewritten. So rewriting about doubles the bytes written at worst, and at rest the log takes
 //! up to about twice its live bytes plus three segments. For each sync, the thread copies 256 KiB or as much as the groups have written,

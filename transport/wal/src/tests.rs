@@ -17,6 +17,7 @@ mod shared_checks;
 mod shared_snapshots;
 mod sharing;
 mod shrinking;
+mod small_volume;
 mod stores;
 mod support;
 mod threads;

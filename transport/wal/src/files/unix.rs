@@ -21,6 +21,12 @@ pub(super) fn is_deleted(file: &File, path: &Path) -> io::Result<bool> {
     Ok(file.metadata()?.nlink() == 0 && !path.metadata().is_ok_and(|named| named.nlink() == 0))
 }
 
+/// Some file systems in user space don't know their size, and report no blocks.
+pub(super) fn free_bytes(dir: &Path) -> Option<u64> {
+    let volume = rustix::fs::statvfs(dir).ok().filter(|volume| volume.f_blocks > 0)?;
+    Some(volume.f_bavail.saturating_mul(volume.f_frsize))
+}
+
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }

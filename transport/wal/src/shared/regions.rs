@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 
-/// Consecutive records, about a quarter of a segment.
+use crate::space::SpaceWait;
+
+/// Consecutive records, about a quarter of the garbage limit.
 #[derive(Debug)]
 struct Region {
     /// The underlying index of its first record.
@@ -16,6 +18,7 @@ struct Region {
 pub(super) struct Regions {
     list: VecDeque<Region>,
     segment_bytes: u64,
+    space: SpaceWait,
     /// The underlying index of the next record.
     end: u64,
     /// The sums over all regions.
@@ -24,9 +27,9 @@ pub(super) struct Regions {
 }
 
 impl Regions {
-    pub(super) fn new(start: u64, segment_bytes: usize) -> Self {
+    pub(super) fn new(start: u64, segment_bytes: usize, space: SpaceWait) -> Self {
         let list = VecDeque::from([Region { start, bytes: 0, live: 0 }]);
-        Self { list, segment_bytes: segment_bytes as u64, end: start, bytes: 0, live: 0 }
+        Self { list, segment_bytes: segment_bytes as u64, space, end: start, bytes: 0, live: 0 }
     }
 
     pub(super) fn end(&self) -> u64 {
@@ -43,7 +46,7 @@ impl Regions {
         self.bytes += bytes;
         let Some(last) = self.list.back_mut() else { return };
         last.bytes += bytes;
-        if last.bytes >= self.segment_bytes / 4 {
+        if last.bytes >= self.space.garbage_limit(self.segment_bytes) / 4 {
             self.start_region();
         }
     }
@@ -98,7 +101,7 @@ impl Regions {
     /// Where a rewrite should end: after the run of oldest regions in which garbage exceeds the live bytes the most. `None` if there is too
     /// little garbage.
     pub(super) fn cutoff(&self) -> Option<u64> {
-        if self.bytes <= 2 * self.live + self.segment_bytes {
+        if self.bytes <= 2 * self.live + self.space.garbage_limit(self.segment_bytes) {
             return None;
         }
         let (mut gain, mut best) = (0, (0, None));

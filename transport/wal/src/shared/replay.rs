@@ -36,7 +36,7 @@ struct History {
 pub(super) fn recover(engine: &Engine, options: &Options) -> Result<State, WalError> {
     check_kind(engine)?;
     let (base, last) = engine.with_log(|log| (log.index.base.index, log.index.last().index));
-    let mut regions = Regions::new(base.next().get(), options.segment_bytes);
+    let mut regions = Regions::new(base.next().get(), options.segment_bytes, engine.space.clone());
     let mut histories = BTreeMap::<u64, History>::new();
     let mut entries = Vec::new();
     while regions.end() <= last.get() {

@@ -27,6 +27,10 @@ pub(crate) enum Failure {
     Full,
     /// No file of more than this many bytes can be created.
     FullAbove(u64),
+    /// All files together have room for this many bytes.
+    Volume(u64),
+    /// The same, but the file system doesn't tell how much is free.
+    Quota(u64),
     /// Syncs of files return without doing anything.
     IgnoredSync,
     /// Syncs of the directory return without doing anything.
@@ -173,6 +177,18 @@ impl Disk {
     }
 }
 
+impl Inner {
+    /// The size of the largest file that can be created, if there is a limit.
+    fn room(&self) -> Option<u64> {
+        let used = || self.names.values().map(|id| self.contents[*id].cached.len() as u64).sum();
+        match self.failure {
+            Failure::FullAbove(most) => Some(most),
+            Failure::Volume(size) | Failure::Quota(size) => Some(size.saturating_sub(used())),
+            _ => None,
+        }
+    }
+}
+
 impl Content {
     fn after_power_cut(&self, rng: &mut Rng) -> Self {
         let mut bytes = self.durable.clone();
@@ -218,8 +234,7 @@ impl Files for Disk {
 
     fn create(&self, path: &Path, size: u64) -> io::Result<Arc<dyn Handle>> {
         let mut inner = self.operation()?;
-        if inner.failure == Failure::Full || matches!(inner.failure, Failure::FullAbove(most) if size > most)
-        {
+        if inner.room().is_some_and(|room| size > room) || inner.failure == Failure::Full {
             inner.has_failed = true;
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -227,6 +242,11 @@ impl Files for Disk {
         inner.contents.push(Content { cached: vec![0; size as usize], ..Content::default() });
         inner.names.insert(path.into(), id);
         Ok(Arc::new(Open { disk: self.clone(), id }))
+    }
+
+    fn free_bytes(&self, _: &Path) -> Option<u64> {
+        let inner = self.inner();
+        inner.room().filter(|_| matches!(inner.failure, Failure::Volume(_)))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn Handle>> {
