@@ -26,6 +26,8 @@
      window ahead, and renewed later.
    - In the code, a ceiling also follows remote stamps that are more than a second ahead. It is stored before it is
      used, like any other.
+   - With the default options, `Durable` acts as if `MaxLead` had no limit, and `wall` stands for the time that it
+     trusts, which takes a step forward ten seconds late.
    - The module leaves out jump reports, the policies that accept or restamp beyond the offset, and the last possible
      timestamp. *)
 EXTENDS Naturals, FiniteSets

@@ -12,7 +12,7 @@
 //! ```
 //!
 //! If event *e* happened before event *f*, the stamp of *e* is smaller. A stamp is never behind its node's wall clock,
-//! and it is ahead of it by no more than the [`Options`] allow. The rule is that of figure 5 in Kulkarni, Demirbas,
+//! and it is ahead of it by no more than the [`Options`] allow, except while `Durable` rides out a step of that clock. The rule is that of figure 5 in Kulkarni, Demirbas,
 //! Madappa, Avva and Leone, *Logical Physical Clocks and Consistent Snapshots in Globally Distributed Databases*
 //! (2014). The paper lists several cases, which become a single line on packed numbers.
 //!

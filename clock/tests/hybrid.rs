@@ -11,3 +11,4 @@ mod serialize;
 mod simulation;
 mod source;
 mod specification;
+mod steps;

@@ -29,6 +29,8 @@
    - If the wall clock is behind, a new ceiling is one tick ahead here, and a thousandth to an eighth of a window in the
      code.
    - `Store` compares and writes atomically. A `StateStore` can't, so two keepers need a lock or a lease.
+   - With the default policy, `Durable` acts as if `MaxLead` had no limit, and the wall clock stands for the time that
+     it trusts, which takes a step forward ten seconds late.
    - A process that loses its lease stops here. In the code, it gets errors.
    - The module leaves out blocks, buffers, spare nodes, forks, and the moment between checking the lease and issuing an
      id, which is like a lying clock. *)

@@ -83,6 +83,9 @@ pub struct Generator<
     options: Options,
     /// Whether another thread raises the ceiling.
     waits_at_ceiling: bool,
+    /// Set if that thread also lets the generator ride out steps of the clock.
+    #[cfg(feature = "durable")]
+    hold: Option<synod_transport::ceiling::internal::Hold>,
     process: Process,
     wall: W,
     ownership: H,
@@ -268,7 +271,25 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
     /// thread may just have used a later one. So the clock is read again before the step is believed.
     #[inline(never)]
     fn take(&self, count: u64, now: Duration) -> Result<(u64, NodeId<L>), GeneratorError> {
-        self.take_by(count, now, true)
+        let taken = self.take_by(count, self.trusted(now), true);
+        #[cfg(feature = "durable")]
+        if matches!(taken, Err(GeneratorError::EpochExhausted))
+            && self.hold.is_some()
+            && self.ceiling() < Position::END
+        {
+            // The keeper will either hold the old date, or raise the ceiling to the end.
+            return Err(self.explain(Refusal::Ceiling, now));
+        }
+        taken
+    }
+
+    /// A reading of the clock, but no later than the time that a keeper holds.
+    fn trusted(&self, now: Duration) -> Duration {
+        #[cfg(feature = "durable")]
+        if let Some(held) = self.hold.as_ref().and_then(|hold| hold.time(&self.wall)) {
+            return now.min(held);
+        }
+        now
     }
 
     fn take_at(&self, count: u64, now: Duration) -> Result<(u64, NodeId<L>), GeneratorError> {
@@ -297,7 +318,7 @@ impl<L: Layout, W: TimeSource, H: Ownership> Generator<L, W, H> {
                     return Ok((first, slot.node));
                 }
                 Err(Refusal::Behind { seen }) => {
-                    now = if from_clock { self.wall.wall() } else { now };
+                    now = if from_clock { self.trusted(self.wall.wall()) } else { now };
                     stepped_back = L::ticks_of(now) < seen;
                     continue;
                 }

@@ -20,11 +20,12 @@
 //! | if | then |
 //! |---|---|
 //! | the process crashed | `start` waits up to about 2 s, until the clock reaches the ceiling |
-//! | the process was paused, or the clock jumped ahead | `next` waits for a new ceiling; `try_next` returns `NotYet` |
+//! | the process was paused | `next` waits for a new ceiling; `try_next` returns `NotYet` |
+//! | the clock jumped ahead by more than 10 s | with the default `Backward`, ids follow the monotonic clock until the new date has lasted for 10 s |
 //! | the store fails or stalls | ids continue up to the ceiling. Then `next` waits a second and fails with `Stalled`; see `last_error`. Reopen a `FileStateStore` after a failed write |
-//! | the clock was set back while the process was down | ids run `ahead` of the clock. Beyond what `Backward` allows, `start` fails with `KeeperError::Future` |
+//! | the clock was set back, or was once in the future | ids run `ahead` of the clock. With a `Keeper` or another `Backward`, its limit applies, and `start` fails with `KeeperError::Future`. `Keeper::overrule` replaces the ceiling |
 //! | a burst comes while ids are more than 2 s ahead | Twitter's layout has 8000 ids at first, and each new ceiling doubles that. `next` waits for a ceiling that is due within 31 ms |
-//! | the clock was once far in the future | `start` fails with `KeeperError::Future`. Use `Keeper::inspect` and `Keeper::overrule` |
+//! | the clock is before the layout's epoch at the start, as in 1970 | the generator can't be created. Try again once the clock is set |
 //! | the store also has a ceiling named `idgen-node-7` for this node and layout | ids start above both. That record never changes; `Keeper::overrule` disregards it by storing a copy as `idgen-node-7.overruled` |
 //! | the record is damaged, or from a newer release, another node or another layout | `start` fails and leaves it unchanged |
 //! | a second process starts with the same node | `FileStateStore` refuses to open. With an unlocked store, the first process gets `KeeperError::TakenOver`, unless both access it at the same moment |

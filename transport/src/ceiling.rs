@@ -20,6 +20,8 @@
 mod compat;
 mod durable;
 mod error;
+#[doc(hidden)]
+pub mod internal;
 mod keeper;
 mod reach;
 pub mod record;

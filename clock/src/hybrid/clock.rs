@@ -4,6 +4,7 @@ mod demand;
 mod jump;
 #[cfg(feature = "durable")]
 mod limited;
+mod steps;
 mod young;
 
 use core::fmt;
@@ -108,6 +109,10 @@ struct Demand {
     stalled_at: AtomicU64,
     /// Set if another thread extends the bound.
     wait: Option<Wait>,
+    /// Whether the options leave the handling of steps to that thread.
+    may_ride_out: bool,
+    #[cfg(feature = "durable")]
+    hold: synod_transport::ceiling::internal::Hold,
 }
 
 /// What [`HybridClock::observe`] did.
@@ -180,6 +185,14 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
     /// A clock whose stamps are greater than `last` and smaller than `bound`. Use this if you persist bounds yourself.
     /// No earlier stamp may be greater than `last`.
     pub fn resume(source: P, options: Options, last: Timestamp<L>, bound: Timestamp<L>) -> Self {
+        let demand = Demand {
+            stamp: AtomicU64::new(0),
+            stalled_at: AtomicU64::new(u64::MAX),
+            wait: None,
+            may_ride_out: options.may_ride_out(),
+            #[cfg(feature = "durable")]
+            hold: Default::default(),
+        };
         let options = options.effective();
         let limit = |span| L::packed(span) | L::LOGICAL_MASK;
         let jumps = options.jumps;
@@ -202,7 +215,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
                 young: AtomicU64::new(if source.is_system() { YOUNG_STAMPS } else { 0 }),
             },
             counters: Counters::new(),
-            demand: Demand { stamp: AtomicU64::new(0), stalled_at: AtomicU64::new(u64::MAX), wait: None },
+            demand,
             limits,
             options,
             source,
@@ -264,7 +277,13 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
                 .ok_or(HybridError::NoInterval)
         };
         let latest = end(wall_ns)?;
-        let stamp = self.advance(Self::packed(wall_ns)?, 0)?;
+        let wall = Self::packed(wall_ns)?;
+        if self.rides_out() {
+            // No interval begins with a stamp that is beyond the lead. The clock is read again, because `wall` may be old.
+            let last = self.last().as_u64();
+            self.check_lead(last.saturating_sub(self.read()?))?;
+        }
+        let stamp = self.advance(wall, 0)?;
         let earliest = unix(stamp.wall()).ok_or(HybridError::NoInterval)?;
         // After a long pause, the stamp of a young clock comes from a later reading.
         let latest = if earliest > latest { end(self.source.wall_ns())? } else { latest };
@@ -350,7 +369,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
     /// The wall clock as a packed stamp.
     #[inline]
     fn read(&self) -> Result<u64, HybridError> {
-        Self::packed(self.source.wall_ns())
+        Self::packed(self.source.wall_ns()).or_else(|error| self.read_out_of_range(error))
     }
 
     #[inline]
@@ -399,7 +418,8 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
     /// The slow path: checks every limit, and tries again if another thread was faster.
     #[cold]
     #[inline(never)]
-    fn advance_with_care(&self, mut wall: u64, floor: u64) -> Result<Timestamp<L>, HybridError> {
+    fn advance_with_care(&self, wall: u64, floor: u64) -> Result<Timestamp<L>, HybridError> {
+        let mut wall = self.below_bound(wall, floor)?;
         let drawn = self.counters_while_young();
         // Acquired and released, so that a stamp is drawn after the one that it replaces, and is greater.
         let mut last = self.state.last.load(Ordering::Acquire);
@@ -424,7 +444,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
         if wall >= self.state.mark.load(Ordering::Relaxed) || ahead > self.limits.backward {
             self.look_for_jumps(self.options.jumps.policy)?;
         }
-        self.check_lead(ahead)?;
+        self.check_lead(if self.rides_out() { floor.saturating_sub(wall) } else { ahead })?;
         self.demand_bound(wall, floor);
         self.check_bound(next)
     }
@@ -469,6 +489,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
             self.count(verdict);
             return Ok(Observed::PassedOver);
         }
+        let wall = self.below_bound(wall, remote)?;
         self.check_lead(remote.saturating_sub(wall))?;
         self.demand_bound(wall, remote);
         self.check_bound(remote)?;

@@ -21,7 +21,7 @@ pub enum HybridError {
     /// requested than fit into the time that has passed, or a remote stamp is that far ahead. Wait until the wall clock catches up.
     #[error(
         "the clock would be {lead:?} ahead of the wall clock; at most {max:?} is allowed by `max_lead`, which also limits remote stamps \
-         within `max_offset`"
+         within `max_offset`: set the wall clock if it is wrong, wait until it has caught up, or raise `max_lead`"
     )]
     Lead {
         /// How far it would be ahead.
@@ -31,17 +31,21 @@ pub enum HybridError {
     },
     /// The stamp would reach the persisted upper bound. The `Keeper` must extend the bound first. If a remote stamp within
     /// `max_offset` is more than a second ahead, the next extension covers it.
-    #[error("the persisted upper bound is reached and must be extended first")]
+    #[error(
+        "the persisted upper bound is reached and must be extended first: try again, and check `Durable::last_error` or call `Keeper::extend`"
+    )]
     UpperBound,
     /// The wall clock or a remote stamp has reached the end of the range. You need a resolution that lasts longer.
-    #[error("the time is beyond the range of this resolution")]
+    #[error(
+        "the time is beyond the range of this resolution: set the wall clock if it is wrong, or use another resolution"
+    )]
     Exhausted,
     /// Only from [`now_interval`](super::HybridClock::now_interval): the interval would end after 2262, the last year
     /// of [`UnixTime`](crate::UnixTime). The wall clock is wrong, or the limits are too large.
     #[error("the interval would end after 2262, beyond the range of Unix time in nanoseconds")]
     NoInterval,
     /// The local wall clock jumped.
-    #[error("the wall clock jumped {direction} by {by:?}")]
+    #[error("the wall clock jumped {direction} by {by:?}: set it if it is wrong, or call `accept_jump`")]
     Jumped {
         /// The size of the jump.
         by: Duration,

@@ -26,8 +26,8 @@ pub enum OffsetPolicy {
 pub enum JumpPolicy {
     /// Do not check for jumps at all.
     Ignore,
-    /// Count the jump in the statistics, and continue with the new time. This is the default. With `Durable`, which
-    /// makes the new time durable, [`Report`](Self::Report) or [`Refuse`](Self::Refuse) is better.
+    /// Count the jump in the statistics, and continue with the new time. This is the default. With the default
+    /// [`max_lead`](Options::max_lead), `Durable` follows a jump forward of more than 10 s only once it has lasted for 10 s.
     Count,
     /// Return [`HybridError::Jumped`](super::HybridError::Jumped) once, before any stamp uses the new time. Then
     /// continue.
@@ -77,6 +77,9 @@ pub struct Options {
     ///
     /// If this has its default of 10 s and `max_offset` is longer, the clock uses `max_offset` plus 10 s, so that it can accept every stamp
     /// within the offset. Any other value is used as it is, and also limits remote stamps if it is below `max_offset`.
+    ///
+    /// If this and the jump policy have their defaults, a `Durable` clock applies the limit only to remote stamps and to `now_interval`. Its
+    /// own stamps continue however far the wall clock is behind them.
     pub max_lead: Duration,
     /// How to handle jumps of the wall clock.
     pub jumps: Jumps,
@@ -95,6 +98,11 @@ impl Default for Options {
 }
 
 impl Options {
+    /// Whether the caller has chosen neither a lead nor a reaction to jumps.
+    pub(super) fn may_ride_out(&self) -> bool {
+        self.max_lead == DEFAULT_LEAD && self.jumps.policy == JumpPolicy::Count
+    }
+
     /// The limits that a clock uses. A lead that the caller has chosen is never raised, because the intervals of other nodes' reads
     /// depend on it.
     pub(super) fn effective(self) -> Self {

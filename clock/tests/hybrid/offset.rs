@@ -116,6 +116,7 @@ fn a_clock_waits_only_once_for_a_ceiling_that_does_not_rise() {
     static WAITS: AtomicU64 = AtomicU64::new(0);
     let mut clock = clock(&TestSource::at(NOW), five_minutes());
     clock.restore(stamp(NOW, 0));
+    clock.raise_bound(stamp(NOW + 1, 0));
     clock.wait_with(|is_done| {
         WAITS.fetch_add(1, Ordering::Relaxed);
         is_done()
@@ -127,6 +128,11 @@ fn a_clock_waits_only_once_for_a_ceiling_that_does_not_rise() {
     assert_eq!([SECOND, 120 * SECOND, 121 * SECOND].map(waits_after), [0, 1, 1]);
     clock.raise_bound(stamp(NOW + SECOND, 0));
     assert_eq!(waits_after(120 * SECOND), 2);
+    // The same holds once the wall clock itself has reached the ceiling.
+    clock.raise_bound(stamp(NOW + 2 * SECOND, 0));
+    clock.source().advance(2 * SECOND);
+    assert_eq!([clock.now(), clock.now()], [Err(HybridError::UpperBound); 2]);
+    assert_eq!(WAITS.load(Ordering::Relaxed), 3);
 }
 
 #[test]

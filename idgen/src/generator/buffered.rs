@@ -83,8 +83,9 @@ impl<'g, L: Layout, W: TimeSource, H: Ownership> Buffered<'g, L, W, H> {
     /// Any [`GeneratorError`] except `Stalled`.
     #[inline]
     pub fn try_next_within(&mut self, age: Duration) -> Result<Id<L>, GeneratorError> {
-        let oldest = L::ticks_of(self.generator.wall.wall().saturating_sub(age));
-        if self.block.start().tick() < oldest {
+        let now = self.generator.wall.wall();
+        let is_old = |now: Duration| self.block.start().tick() < L::ticks_of(now.saturating_sub(age));
+        if is_old(now) && is_old(self.generator.trusted(now)) {
             self.discard();
         }
         self.try_next()

@@ -138,6 +138,8 @@ impl<L: Layout, H: Ownership> Builder<L, H> {
             limits: Limits::new::<L>(&self.options),
             options: self.options,
             waits_at_ceiling: false,
+            #[cfg(feature = "durable")]
+            hold: None,
             process: Process::current(),
             wall,
             ownership: self.ownership,

@@ -51,9 +51,14 @@ impl fmt::Display for GeneratorError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotYet { wait } => write!(f, "the next id is available in {wait:?}"),
-            Self::Backward { by } => write!(f, "the wall clock stepped back by {by:?}"),
+            Self::Backward { by } => write!(
+                f,
+                "the wall clock stepped back by {by:?}: set it if it is wrong, wait, or allow the step with `Backward::Borrow`"
+            ),
             Self::Exhausted => f.write_str("all ids of this tick are used up"),
-            Self::EpochExhausted => f.write_str("the time of this layout has ended"),
+            Self::EpochExhausted => f.write_str(
+                "the time of this layout has ended: set the wall clock if it is wrong, or use another layout",
+            ),
             Self::Ceiling => {
                 f.write_str("ids have reached the ceiling; its keeper is late, has failed or was dropped")
             }
@@ -106,7 +111,10 @@ impl fmt::Display for BuildError {
         match self {
             Self::Node(error) => error.fmt(f),
             Self::EpochAhead { ahead, layout } => {
-                write!(f, "the wall clock is {ahead:?} before the epoch of {layout}")
+                write!(
+                    f,
+                    "the wall clock is {ahead:?} before the epoch of {layout}: set the clock and try again, or choose an earlier epoch"
+                )
             }
             Self::EndsSoon { left, layout } => write!(f, "only {left:?} are left of the time of {layout}"),
             Self::SameNode { node } => write!(f, "node {node} is used twice"),

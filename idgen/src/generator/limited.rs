@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use synod_transport::ceiling::Limited;
+use synod_transport::ceiling::internal::Hold;
 
 use super::slot::Slot;
 use super::{Backward, Generator, GeneratorError};
@@ -36,17 +37,21 @@ impl<L: Layout, W: TimeSource, H: Ownership> Limited for Generator<L, W, H> {
         // The ceiling follows other generators of the node only as far as this one could, or the next start would reject it.
         let followed = self.slots().zip(self.marks()).map(|(slot, (_, mark))| {
             let own = slot.own_mark();
-            if mark > own && leads_by_more(mark, self.max_lead(), self.time()) { own } else { mark }
+            let is_refused =
+                self.hold.is_none() && mark > own && leads_by_more(mark, self.max_lead(), self.time());
+            if is_refused { own } else { mark }
         });
         (followed.max().unwrap_or(Position::ZERO), self.ceiling())
     }
 
     fn restore(&mut self, stored: Position<L>) {
         let most = self.max_lead().max(Backward::default().max_lead());
+        // A generator that rides out steps starts at the stored ceiling, however far ahead that is.
+        let start = if self.hold.is_some() { stored.time() } else { Duration::ZERO };
         for slot in core::iter::once(&mut self.shared.first).chain(&mut self.shared.spares) {
             let from = slot.own_mark().max(stored);
             let now = slot.registered.map(|_| self.wall.wall());
-            *slot = match now.filter(|now| leads_by_more(slot.shared_mark(), most, *now)) {
+            *slot = match now.filter(|now| leads_by_more(slot.shared_mark(), most, start.max(*now))) {
                 // The store decides where a run starts, so it leaves a shared position that is far in the future. Others may have used this tick.
                 Some(now) => {
                     Slot::new(slot.node, from.max(Position::at(now).plus(1 << L::SEQUENCE_BITS)), None)
@@ -59,6 +64,14 @@ impl<L: Layout, W: TimeSource, H: Ownership> Limited for Generator<L, W, H> {
 
     fn expect_extensions(&mut self) {
         self.waits_at_ceiling = true;
+        if self.options.backward == Backward::default() {
+            self.limits.rides_out = true;
+            self.hold = Some(Hold::default());
+        }
+    }
+
+    fn hold(&self) -> Option<(&Hold, &dyn TimeSource)> {
+        self.hold.as_ref().map(|hold| (hold, &self.wall as &dyn TimeSource))
     }
 
     fn allow(&self, ceiling: Position<L>) {

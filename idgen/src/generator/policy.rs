@@ -32,7 +32,7 @@ pub enum Backward {
 
 impl Default for Backward {
     /// Continue for up to 10 s ahead of the clock. Ordinary corrections are smaller, and you should know about larger
-    /// steps.
+    /// steps. With this policy, a `Durable` generator continues after a step of any size.
     fn default() -> Self {
         Self::Borrow(Duration::from_secs(10))
     }

@@ -57,6 +57,8 @@ pub(super) struct Limits {
     /// number of ticks. Otherwise a difference that wraps around could look like an allowed lead.
     pub(super) lead: u64,
     pub(super) refuses_exhausted: bool,
+    /// Whether positions continue after a step back that is too long to borrow.
+    pub(super) rides_out: bool,
     pub(super) start: Start,
 }
 
@@ -97,8 +99,13 @@ impl Limits {
                 Exhausted::Wait | Exhausted::Error => 0,
             },
             refuses_exhausted: options.exhausted == Exhausted::Error,
+            rides_out: false,
             start: options.start,
         }
+    }
+
+    fn rides_out_step(&self, by: u64) -> bool {
+        self.rides_out && matches!(self.backward, BackwardTicks::Borrow(most) if by > most)
     }
 
     /// Checks whether the last position may be `ahead` ticks after the reading.
@@ -234,12 +241,17 @@ impl<L: Layout> Slot<L> {
             }
             let ahead = (last >> L::SEQUENCE_BITS).saturating_sub(reading);
             let stored = cursor.seen.load(Ordering::Acquire);
-            let seen = stored.max(floor_tick);
+            let mut seen = stored.max(floor_tick);
             if ahead > 0 {
                 if reading < seen && !stepped_back {
                     return Err(Refusal::Behind { seen });
                 }
-                limits.check(reading, seen, ahead)?;
+                if limits.rides_out_step(seen.saturating_sub(reading)) {
+                    // The step lasts until the clock has reached the ids. Otherwise all ticks used meanwhile would count as exhausted.
+                    seen = seen.max(last >> L::SEQUENCE_BITS);
+                } else {
+                    limits.check(reading, seen, ahead)?;
+                }
             }
             if last >= ceiling {
                 return Err(at_ceiling);

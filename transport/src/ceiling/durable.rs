@@ -9,7 +9,6 @@ use std::{fmt, process};
 
 use super::error::KeeperError;
 use super::keeper::{Keeper, KeeperOptions, Limited, ahead};
-use super::reach::Reach;
 use crate::store::StateStore;
 
 /// The longest sleep of the thread. The wall clock may jump in the meantime, and a store that has failed may recover.
@@ -21,8 +20,14 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// an `Arc` or a reference.
 ///
 /// It owns a thread that stores a new ceiling about once a second. Values can reach the ceiling while the disk is stalled or broken, and briefly after
-/// the process was paused or the clock was set ahead. Then a generator's `next` waits for up to a second. A hybrid clock returns an
-/// error instead, and you can try again. It waits only for a remote timestamp that is more than a second ahead and within its `max_offset`.
+/// the process was paused or the clock was set ahead. Then a generator's `next` and a hybrid clock's calls wait for up to a second.
+///
+/// It rides out steps of the wall clock, unless you have changed a generator's `backward`, or a hybrid clock's `max_lead` or jump policy:
+///
+/// * After a step forward of more than 10 s, values follow the monotonic clock, and take the new date only once it has lasted for 10 s.
+/// * While the wall clock is behind the values, they continue [`ahead`](Self::ahead) of it, also after a restart.
+///
+/// Take care of the following:
 ///
 /// * [`last_error`](Self::last_error) shows writes that have failed, but not one that hangs. `FileStateStore` doesn't retry a failed write, so
 ///   open it again and restart.
@@ -63,11 +68,10 @@ where
         if cfg!(all(target_family = "wasm", target_os = "unknown")) {
             return Err(KeeperError::Thread("WebAssembly has no threads; use a `Keeper`".to_owned()));
         }
-        let longest_wait = Reach::<T::Position>::max_ahead(options.window, Duration::ZERO);
         source.expect_extensions();
         source.wait_with(wait_until);
         let mut keeper = Keeper::start(source, store, options)?;
-        thread::sleep(keeper.ahead().min(longest_wait));
+        thread::sleep(keeper.catch_up_time());
         keeper.extend()?;
 
         let (shared, last_error) = (Arc::clone(keeper.shared()), Arc::new(Mutex::new(None)));

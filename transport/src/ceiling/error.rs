@@ -46,7 +46,8 @@ pub enum KeeperError<E> {
     /// * allow a greater lead (`Backward::Borrow` for ids, `max_lead` for a hybrid clock);
     /// * [`overrule`](super::Keeper::overrule) the ceiling, if no values from the future are left anywhere.
     #[error(
-        "the stored ceiling is {ahead:?} ahead of the wall clock, but at most {most:?} is allowed; the clock is wrong, or was wrong in an earlier run"
+        "the stored ceiling is {ahead:?} ahead of the wall clock, but at most {most:?} is allowed: set the clock if it is wrong. If it was \
+         wrong in an earlier run, allow a greater lead (`max_lead` or `Backward::Borrow`), or replace the ceiling with `Keeper::overrule`"
     )]
     Future {
         /// How far it is ahead.
@@ -56,7 +57,9 @@ pub enum KeeperError<E> {
     },
     /// The clock is too far past the ceiling, so it may be wrong. Nothing was written. If the clock is right, start again, or call
     /// [`extend_over_jump`](super::Keeper::extend_over_jump).
-    #[error("the wall clock is {by:?} past the ceiling, but at most {most:?} is allowed")]
+    #[error(
+        "the wall clock is {by:?} past the ceiling, but at most {most:?} is allowed by `max_jump`: set the clock, or start again if it is right"
+    )]
     Jumped {
         /// How far the clock is past the ceiling.
         by: Duration,

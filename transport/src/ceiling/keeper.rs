@@ -5,10 +5,12 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use super::error::KeeperError;
+use super::internal::{Hold, Landmarks, StepFilter, TOLERANCE};
 use super::reach::Reach;
 use super::record;
 use super::scale::{Scale, Scaled};
 use crate::store::StateStore;
+use crate::time::TimeSource;
 
 /// The type tag of the stored record. Its last character is the format version.
 const KIND: [u8; 4] = *b"IDG1";
@@ -57,6 +59,13 @@ pub trait Limited {
     /// itself, and only for Synod's own crates.
     #[doc(hidden)]
     fn wait_with(&mut self, _wait: fn(&dyn Fn() -> bool) -> bool) {}
+
+    /// The hold and the clock of a source that rides out steps of its wall clock. Its values may then be any distance ahead of that clock.
+    /// Only for Synod's own crates.
+    #[doc(hidden)]
+    fn hold(&self) -> Option<(&Hold, &dyn TimeSource)> {
+        None
+    }
 
     /// Another name under which an earlier release may have stored its ceiling. A keeper starts above both.
     fn former_name(&self) -> Option<String> {
@@ -107,6 +116,7 @@ pub struct Keeper<T: Limited, S> {
     store: S,
     options: KeeperOptions,
     reach: Reach<T::Position>,
+    steps: StepFilter,
     /// How many keepers have started on this store so far, including this one.
     turn: u64,
     process: u32,
@@ -135,14 +145,17 @@ impl<T: Limited, S: StateStore> Keeper<T, S> {
             store,
             options,
             reach,
+            steps: StepFilter::default(),
             turn: turn.saturating_add(1),
             process: process_id(),
         };
         let ahead = keeper.ahead();
-        if ahead > most {
+        let rides_out = keeper.shared.hold().is_some() && stored.to_number() < Self::SCALE.end;
+        if ahead > most && !rides_out {
             return Err(KeeperError::Future { ahead, most });
         }
-        keeper.raise(keeper.checked_time()?)?;
+        let time = keeper.trusted_time()?;
+        keeper.raise(time)?;
         Ok(keeper)
     }
 
@@ -165,7 +178,8 @@ impl<T: Limited, S: StateStore> Keeper<T, S> {
     /// the ceiling, it is more often.
     pub fn due_in(&self) -> Duration {
         let (next, ceiling) = self.shared.free();
-        self.reach.due_in(next, ceiling, self.window_start(self.shared.time()))
+        let held = self.shared.hold().and_then(|(hold, clock)| hold.time(clock));
+        self.reach.due_in(next, ceiling, self.window_start(held.unwrap_or_else(|| self.shared.time())))
     }
 
     /// Stores a new ceiling if one is [due](Self::due_in), and returns the current one. Blocks while the store is writing. Meanwhile, other threads
@@ -236,8 +250,16 @@ impl<T: Limited, S: StateStore> Keeper<T, S> {
         Ok(store.set(&overruled(&other), &value)?)
     }
 
+    /// How long a start should wait for the clock to reach the values. After a step of the clock, a short wait would be in vain.
+    pub(super) fn catch_up_time(&self) -> Duration {
+        let ahead = self.ahead();
+        let after_crash = Reach::<T::Position>::max_ahead(self.options.window, Duration::ZERO);
+        let is_step = self.shared.hold().is_some() && ahead > after_crash.max(TOLERANCE);
+        if is_step { Duration::ZERO } else { ahead.min(after_crash) }
+    }
+
     fn extend_within(&mut self, most: Duration) -> Result<T::Position, KeeperError<T::Error>> {
-        let (time, (next, ceiling)) = (self.checked_time()?, self.shared.free());
+        let (time, (next, ceiling)) = (self.trusted_time()?, self.shared.free());
         let by = time.saturating_sub(Self::SCALE.time(ceiling.to_number()));
         if by > most {
             return Err(KeeperError::Jumped { by, most });
@@ -262,6 +284,18 @@ impl<T: Limited, S: StateStore> Keeper<T, S> {
     fn window_start(&self, time: Duration) -> Duration {
         let latest = time.saturating_add(self.shared.max_lead().saturating_sub(self.options.window));
         self.shared.wanted().clamp(time, latest)
+    }
+
+    /// The checked time, without a recent step forward if the source rides those out.
+    fn trusted_time(&mut self) -> Result<Duration, KeeperError<T::Error>> {
+        let Some((hold, clock)) = self.shared.hold() else { return self.checked_time() };
+        let known = Landmarks {
+            reached: Self::SCALE.time(self.shared.free().1.to_number()).saturating_sub(self.options.window),
+            wanted: self.shared.wanted(),
+            end: Self::SCALE.time(Self::SCALE.end),
+        };
+        let time = self.steps.read(hold, clock, &known);
+        self.checked_time().map(|_| time)
     }
 
     fn checked_time(&self) -> Result<Duration, KeeperError<T::Error>> {

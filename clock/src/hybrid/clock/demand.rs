@@ -8,21 +8,25 @@ use core::time::Duration;
 use super::{Derived, HybridClock, Ordering, Resolution, TimeSource};
 
 /// Half of a keeper's default window. If a stamp that is less far ahead reaches the bound, the keeper is late, and asking wouldn't help.
-const NEAR: Duration = Duration::from_secs(1);
+pub(super) const NEAR: Duration = Duration::from_secs(1);
 
 impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
     /// Asks for a bound above a remote stamp and its successor, and waits for it if a thread extends the bound. The caller checks the bound afterwards.
     pub(super) fn demand_bound(&self, wall: u64, remote: u64) {
-        let (ahead, demand) = (remote.saturating_sub(wall), &self.demand);
-        let bound = || self.state.bound.load(Ordering::Relaxed);
-        let fits = || remote.saturating_add(1) < bound();
+        let ahead = remote.saturating_sub(wall);
+        let fits = || remote.saturating_add(1) < self.bound().as_u64();
         if ahead <= L::packed(NEAR) | L::LOGICAL_MASK || ahead > self.limits.offset || fits() {
             return;
         }
-        demand.stamp.fetch_max(remote, Ordering::Relaxed);
-        let before = bound();
+        self.demand.stamp.fetch_max(remote, Ordering::Relaxed);
+        self.wait_for_keeper(&fits);
+    }
+
+    /// Waits briefly for a condition, if a thread extends the bound and the disk isn't stalled.
+    pub(super) fn wait_for_keeper(&self, is_done: &dyn Fn() -> bool) {
+        let (demand, before) = (&self.demand, self.bound().as_u64());
         let wait = demand.wait.filter(|_| demand.stalled_at.load(Ordering::Relaxed) != before);
-        if wait.is_some_and(|wait| !wait(&fits)) {
+        if wait.is_some_and(|wait| !wait(is_done)) {
             demand.stalled_at.store(before, Ordering::Relaxed);
         }
     }

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use synod_transport::ceiling::internal::Hold;
 use synod_transport::ceiling::{Limited, Scale, Scaled};
 
 use super::{
@@ -26,8 +27,8 @@ impl<R: Resolution> Scaled for Timestamp<R> {
     }
 }
 
-/// Extending the bound makes the time of the wall clock durable. So one wrong reading far in the future can make the next start fail. Use
-/// [`JumpPolicy::Refuse`] to keep such readings out of the store.
+/// Extending the bound makes the time of the wall clock durable. `Durable` keeps a date that is briefly wrong out of the store. With a `Keeper`,
+/// use [`JumpPolicy::Refuse`] for that, or one reading far in the future can make the next start fail.
 impl<P: TimeSource, R: Resolution> Limited for HybridClock<P, R> {
     type Position = Timestamp<R>;
     type Error = HybridError;
@@ -42,6 +43,11 @@ impl<P: TimeSource, R: Resolution> Limited for HybridClock<P, R> {
     }
 
     fn checked_time(&self) -> Result<Duration, HybridError> {
+        if self.rides_out() {
+            // Stamps don't follow a date that is held, so they wouldn't notice its end.
+            self.accept_jump();
+            return self.read_trusted().map(Self::span);
+        }
         // Use `Refuse` here. `Report` returns a jump only once, and that error must reach a caller that takes timestamps, not the keeper.
         let policy = match self.options.jumps.policy {
             JumpPolicy::Report => JumpPolicy::Refuse,
@@ -79,5 +85,9 @@ impl<P: TimeSource, R: Resolution> Limited for HybridClock<P, R> {
 
     fn wait_with(&mut self, wait: Wait) {
         self.demand.wait = Some(wait);
+    }
+
+    fn hold(&self) -> Option<(&Hold, &dyn TimeSource)> {
+        self.rides_out().then_some((&self.demand.hold, &self.source))
     }
 }

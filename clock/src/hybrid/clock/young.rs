@@ -57,7 +57,7 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
         let mut last = counter.load(Ordering::Acquire);
         loop {
             if last.saturating_sub(*wall) >= most.min(self.limits.lead) {
-                *wall = self.read()?.max(*wall);
+                *wall = self.read_trusted()?.max(*wall);
             }
             let next = if last < *wall || last - *wall > most { *wall } else { last.saturating_add(1) };
             match counter.compare_exchange_weak(last, next, Ordering::Release, Ordering::Acquire) {
