@@ -13,6 +13,7 @@ mod manifests;
 mod modules;
 mod paths;
 mod purity;
+mod readmes;
 mod rust;
 mod targets;
 #[cfg(test)]
@@ -76,6 +77,7 @@ const RULES: &[(&str, Rule)] = &[
     ("layers", layers::check),
     ("local path", paths::check),
     ("link", links::check),
+    ("readme", readmes::check),
     ("tiers", tiers::check),
 ];
 
