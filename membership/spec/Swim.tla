@@ -14,6 +14,7 @@
    - `Detect`, `Mistake`: `Gossip::accuse`, after direct and indirect probes have failed
    - `IsAcknowledged`: `Gossip::on_ack`
    - `Declare`: `Gossip::judge`
+   - `Leave`: `Gossip::say_goodbye`
    - `Forget`: `Table::forget_one`
    - `Restart`, `RestartWiped`: a start with a higher incarnation, or with a lower one because the clock was set back
 
@@ -22,8 +23,8 @@
    - Any member may gossip to any other, and a suspicion may end at any moment. There are no packets, time, metadata
      or other clusters. `SwimValues` has the keys.
    - If a trusted member is reported dead, the code first suspects it for a period.
-   - The module forgets a dead member only when nothing says that it is alive. The code forgets the longest dead once the
-     dead outnumber the living, so it can return until it is probed again. *)
+   - The module forgets a dead member only when nothing says that it is alive. The code waits 60 periods, and until the
+     dead outnumber the living. If older news turn up then, the member returns until it is probed again. *)
 EXTENDS Naturals, FiniteSets, TLC
 
 CONSTANTS
@@ -153,15 +154,21 @@ Stop(n) ==
 
 Crash(n) == Stop(n) /\ known' = [known EXCEPT ![n] = Alone(n, known[n][n])]
 
-(* A member tells another one that it leaves. *)
-Leave(n, m) ==
-    /\ m # n /\ up[m]
+(* A member tells all others that it leaves. Messages get lost, so any of them may hear it. *)
+Leave(n, reached) ==
+    /\ reached # {} /\ \A m \in reached : m # n /\ up[m]
     /\ up[n]
     /\ Spend("crashes", Crashes)
     /\ up' = [up EXCEPT ![n] = FALSE]
-    /\ LET record == Merged(known[m][n], In(known[n][n], Left))
-       IN /\ known' = [known EXCEPT ![n] = Alone(n, known[n][n]), ![m][n] = record]
-          /\ buried' = [buried EXCEPT ![n] = Fresh, ![m][n] = IF IsDown(record) THEN record ELSE @]
+    /\ LET Heard(m) == Merged(known[m][n], In(known[n][n], Left))
+       IN /\ known' = [m \in Members |->
+                IF m = n THEN Alone(n, known[n][n])
+                ELSE IF m \in reached THEN [known[m] EXCEPT ![n] = Heard(m)]
+                ELSE known[m]]
+          /\ buried' = [m \in Members |->
+                IF m = n THEN Fresh
+                ELSE IF m \in reached /\ IsDown(Heard(m)) THEN [buried[m] EXCEPT ![n] = Heard(m)]
+                ELSE buried[m]]
     /\ UNCHANGED late
 
 Begin(n, incarnation) ==
@@ -183,9 +190,10 @@ Init ==
 
 Next ==
     \/ \E n, x \in Members :
-        \/ Detect(n, x) \/ Mistake(n, x) \/ Declare(n, x) \/ Forget(n, x) \/ Delay(n, x) \/ Leave(n, x)
+        \/ Detect(n, x) \/ Mistake(n, x) \/ Declare(n, x) \/ Forget(n, x) \/ Delay(n, x)
         \/ \E m \in Members : Gossip(m, n, x)
     \/ \E n \in Members : Crash(n) \/ Restart(n) \/ RestartWiped(n) \/ \E message \in late : Arrive(n, message)
+    \/ \E n \in Members, reached \in SUBSET Members : Leave(n, reached)
 
 Spec == Init /\ [][Next]_vars
 
