@@ -20,13 +20,16 @@
 
 mod compat;
 mod contact;
+mod joining;
 mod learning;
+mod leaving;
 mod member;
 mod message;
 mod note;
 mod options;
 mod past;
 mod probing;
+mod reconnect;
 mod spread;
 mod state;
 mod step;

@@ -13,7 +13,7 @@ mod rules;
 #[path = "../../xtask/kit/nodes/timeline.rs"]
 mod timeline;
 
-use rules::deletion::SLOW_RULES;
+use rules::{deletion, deploys};
 
 /// Whether a rule sends so many values or messages that it belongs to the second tier.
 fn is_slow((name, _): &rules::Rule) -> bool {
@@ -22,7 +22,8 @@ fn is_slow((name, _): &rules::Rule) -> bool {
         "all nodes keep the same values if there are too many",
         "f15: lost messages rarely make a node look dead",
     ];
-    others.contains(name) || SLOW_RULES.iter().any(|slow| slow.0 == *name)
+    others.contains(name)
+        || deletion::SLOW_RULES.iter().chain(&deploys::SLOW_RULES).any(|slow| slow.0 == *name)
 }
 
 fn check(rules: impl Iterator<Item = rules::Rule>) {

@@ -42,10 +42,9 @@ impl Worst {
             Self::Crash => test + objection + spreading,
             // Members that get no answers doubt themselves. Their periods become up to nine times as long.
             Self::Partition => 9 * test + objection + spreading,
-            // Each member looks for lost ones at least every 24 periods. It chooses one at random, so the first may be the wrong
-            // one. That nobody has found the other side after three attempts happens once in a million times. Differences that
-            // remain are noticed by a test.
-            Self::Reunion => 3 * 24 + test + 2 * spreading,
+            // Each member looks for dead ones at least every 12 periods. It chooses them at random, so allow for three attempts.
+            // Differences that remain are noticed by a test.
+            Self::Reunion => 3 * 12 + test + 2 * spreading,
         };
         PERIOD * periods
     }

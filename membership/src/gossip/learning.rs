@@ -12,7 +12,35 @@ use super::state::{Gossip, News, Out, Phase};
 use super::table::{Change, Merged};
 use crate::detector::{Accusations, Detector};
 
+/// For how many periods a node remembers a lost member at least. Older news would bring a forgotten one back.
+const RETENTION_PERIODS: u32 = 60;
+
 impl Gossip {
+    /// Merges the updates of a message.
+    pub(super) fn learn_members(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        rumors: Vec<Rumor>,
+        is_sync: bool,
+        effects: &mut Out,
+    ) {
+        // Updates from a sync have usually reached the other nodes already, so this node gossips them only once.
+        let sent = if is_sync { u32::MAX - 1 } else { 0 };
+        for rumor in rumors {
+            let id = rumor.member.id;
+            if id == from && from != self.options.id && self.table.contradicts(&rumor.member) {
+                self.tell(from, &[from], false, effects);
+            }
+            // Other news about an unknown member usually mean that it has just joined, and knows this node from its own sync.
+            let is_stranger = (is_sync || !self.is_joined()) && id != from && self.table.get(id).is_none();
+            self.learn(now, rumor, sent, effects);
+            if is_stranger && self.table.get(id).is_some() {
+                self.introduce(id, effects);
+            }
+        }
+    }
+
     /// Merges an update about a member. `sent` is how many of its retransmissions count as already done.
     pub(super) fn learn(&mut self, now: Instant, rumor: Rumor, sent: u32, effects: &mut Out) {
         let Rumor { mut member, accuser } = rumor;
@@ -46,9 +74,11 @@ impl Gossip {
 
     fn merge(&mut self, now: Instant, member: Member, sent: u32, effects: &mut Out) -> bool {
         let (id, state) = (member.id, member.state);
-        let Merged::New(change) = self.table.merge(member) else { return false };
-        if state == State::Alive && self.probe.is_some_and(|probe| probe.target == id) {
-            // Cancel the probe: it began before this sign of life, and its target may have restarted since.
+        let Merged::New(change) = self.table.merge(now, member) else { return false };
+        if (state == State::Alive || state == State::Left)
+            && self.probe.is_some_and(|probe| probe.target == id)
+        {
+            // Cancel the probe: it began before this news, and its target may have restarted or stopped since.
             self.probe = None;
         }
         if !state.is_live() {
@@ -58,17 +88,24 @@ impl Gossip {
         self.news.add(id, sent);
         match change {
             Some(Change::Joined) => self.add_to_round(id),
-            // The member may only be partitioned away, or be a seed that restarts and knows nobody. So try to contact it again soon.
-            Some(Change::Failed | Change::Left) => self.knock_soon(now),
+            Some(Change::Failed | Change::Left) => self.reconnect_soon(now),
             _ => {}
         }
         if let Some((change, member)) = change.zip(self.table.get(id)) {
             effects.report(None, News::Member(change, member.clone()));
         }
-        while let Some(forgotten) = self.table.forget_one() {
+        if state != State::Alive {
+            self.poll_seeds_soon(now);
+        }
+        self.update_recipient(id, state.is_live(), effects);
+        self.forget_members(now, effects);
+        true
+    }
+
+    pub(super) fn forget_members(&mut self, now: Instant, effects: &mut Out) {
+        while let Some(forgotten) = self.table.forget_one(now, self.options.period * RETENTION_PERIODS) {
             effects.report(None, News::Forgotten(forgotten));
         }
-        true
     }
 
     fn hear_about_self(&mut self, said: &Member, effects: &mut Out) {
@@ -109,6 +146,7 @@ impl Gossip {
         let Some(member) = self.table.get(id).filter(|it| it.state.is_live()) else { return };
         let member = Member { state: State::Suspect, ..member.clone() };
         self.learn(now, Rumor { member, accuser: Some(self.options.id) }, 0, effects);
+        self.reconnect_soon(now);
     }
 
     fn suspicion(&mut self, id: NodeId) -> &mut Accusations {

@@ -93,16 +93,17 @@ impl Gossip {
             let relay = self.relays.swap_remove(at);
             self.send(relay.asked_by, Body::Ack { probe: relay.their_id }, effects);
         }
-        if matches!(self.phase, Phase::Leaving { probe, .. } if probe == id)
-            && self.told_goodbye.contains(&from)
-        {
-            self.finish_leaving(effects);
+        if matches!(self.phase, Phase::Leaving { probe, .. } if probe == id) {
+            self.on_goodbye_ack(from);
         }
     }
 
-    /// Returns the next probe id. It skips 0, which marks the pings to seeds and lost members, whose acks have no deadline.
+    /// Returns the next probe id. It skips those of the pings to seeds and lost members, whose acks have no deadline.
     pub(super) fn new_probe_id(&mut self) -> u32 {
-        self.last_probe_id = self.last_probe_id.wrapping_add(1).max(1);
+        self.last_probe_id = self.last_probe_id.wrapping_add(1);
+        while self.is_reconnect(self.last_probe_id) {
+            self.last_probe_id = self.last_probe_id.wrapping_add(1);
+        }
         self.last_probe_id
     }
 

@@ -20,6 +20,9 @@ use super::table::{Change, Table};
 use super::value::Entry;
 use crate::detector::Accusations;
 
+/// The most members that a node tells of its start or its new metadata itself. Gossip reaches the others.
+pub(super) const MAX_DIRECT: usize = 128;
+
 /// What an application asks of its node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
@@ -38,8 +41,9 @@ pub enum Command {
     Test(NodeId),
     /// Forgets a dead member that will not return. Do this on every node.
     Forget(NodeId),
-    /// Says goodbye, and sends this node's writes to the members that it tells. The answer comes once another member has heard the goodbye, or
-    /// after a period. Stop the node then. The writes aren't acknowledged, and they are lost if the node knows no other member.
+    /// Says goodbye to every live member, and hands this node's writes to some of them. The answer comes once all have confirmed
+    /// the goodbye, after 0.3 periods if only some have, and otherwise after a period. Stop the node then. The writes aren't
+    /// acknowledged, and they are lost if the node knows no other member.
     Leave,
 }
 
@@ -68,17 +72,57 @@ pub enum News {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Phase {
     Running,
-    /// Has said goodbye, and waits until somebody has heard it.
+    /// Has said goodbye, and waits until the others have heard it.
     Leaving {
         tag: Tag,
         /// The id of the messages that say goodbye.
         probe: u32,
         until: Instant,
-        /// Whether the node held back writes when it said goodbye. It passes them on last.
-        had_held_writes: bool,
     },
     /// Ignores everything.
     Gone,
+}
+
+/// The live members that a leaving node has to tell.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Recipients {
+    pub(super) unconfirmed: BTreeSet<NodeId>,
+    pub(super) confirmed: BTreeSet<NodeId>,
+    /// The members that were sent the values, and the fingerprint of all values at that time.
+    pub(super) heirs: Vec<NodeId>,
+    pub(super) handed_over: u64,
+    pub(super) attempts: u32,
+    pub(super) next_attempt: Instant,
+}
+
+/// The first sync of a process.
+#[derive(Clone, Debug)]
+pub(super) struct Joining {
+    pub(super) peers: BTreeMap<NodeId, Progress>,
+    pub(super) pause: Duration,
+    /// [`Instant::MAX`] until the first answer, like `until`.
+    pub(super) next_check: Instant,
+    pub(super) until: Instant,
+}
+
+/// How far the first sync with one node is.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Progress {
+    /// Whether that node has answered a digest. Before that, it may be holding back its writes.
+    pub(super) has_answered: bool,
+    /// Whether this node has all values that the other one has shown.
+    pub(super) is_synced: bool,
+}
+
+/// One of [`Options::seeds`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Seed {
+    /// This may be an alias that only the network knows.
+    pub(super) id: NodeId,
+    /// The id of all pings to this seed. An ack repeats it, and so reveals the member behind an alias.
+    pub(super) probe: u32,
+    /// The member that has answered last.
+    pub(super) member: Option<NodeId>,
 }
 
 /// A probe of a member that is in progress.
@@ -119,7 +163,7 @@ pub(super) struct Writes {
 ///
 /// - Create it with [`Gossip::new`], and let a driver call its [`step`](synod_transport::machine::Machine::step).
 /// - Ask it to do something: [`Command`], [`delete`](Self::delete), [`set_address`](Self::set_address).
-/// - Look at what it knows: [`members`](Self::members), [`values`](Self::values), [`health`](Self::health).
+/// - Look at what it knows: [`members`](Self::members), [`values`](Self::values), [`health`](Self::health), [`is_joined`](Self::is_joined).
 /// - Hear what changes: [`News`].
 #[derive(Clone, Debug)]
 pub struct Gossip {
@@ -144,16 +188,30 @@ pub struct Gossip {
     pub(super) round: Vec<NodeId>,
     pub(super) probe: Option<Probe>,
     pub(super) last_probe_id: u32,
-    /// The members that can confirm this node's goodbye.
-    pub(super) told_goodbye: Vec<NodeId>,
+    /// `None` once the first sync has ended.
+    pub(super) joining: Option<Joining>,
+    pub(super) introductions_left: usize,
+    /// Empty unless this node is leaving.
+    pub(super) goodbye: Recipients,
     pub(super) relays: Vec<Relay>,
     pub(super) suspicions: BTreeMap<NodeId, Accusations>,
     pub(super) health: u32,
     pub(super) next_period: Instant,
     /// When to send news that are still waiting; [`Instant::MAX`] if there are none.
     pub(super) next_news: Instant,
-    pub(super) next_knock: Instant,
-    pub(super) knock_pause: Duration,
+    /// Whether the application has changed this node's record since the last broadcast.
+    pub(super) must_broadcast: bool,
+    /// The earliest time for another broadcast.
+    pub(super) next_broadcast: Instant,
+    pub(super) seeds: Vec<Seed>,
+    /// When to ping lost seeds; [`Instant::MAX`] if there are none, or if other members do it.
+    pub(super) next_seed_poll: Instant,
+    /// The earliest time to ping another seed that seems to be in the group.
+    pub(super) next_seed_check: Instant,
+    pub(super) next_reconnect: Instant,
+    pub(super) reconnect_periods: u32,
+    /// How many more syncs the acks of lost members may start in this round.
+    pub(super) syncs_left: u32,
     pub(super) differs_since: Option<Instant>,
     /// Whether another process seemed to have the id of this node, which has claimed it back.
     pub(super) has_claimed_id: bool,
@@ -180,6 +238,13 @@ impl Gossip {
             metadata: options.metadata.clone(),
         };
         let mut rng = Rng::new(options.seed);
+        let mut last_probe_id = u32::try_from(rng.below(1 << 31)).unwrap_or(0);
+        let seed = |id: &NodeId| {
+            last_probe_id = last_probe_id.saturating_add(1);
+            Seed { id: *id, probe: last_probe_id, member: None }
+        };
+        let seeds = options.seeds.iter().map(seed).collect();
+        let (peers, never) = (BTreeMap::new(), Instant::MAX);
         Self {
             phase: Phase::Running,
             table: Table::new(me, options.max_members),
@@ -194,15 +259,23 @@ impl Gossip {
             value_news: Spread::new(),
             round: Vec::new(),
             probe: None,
-            last_probe_id: u32::try_from(rng.below(1 << 31)).unwrap_or(0),
-            told_goodbye: Vec::new(),
+            last_probe_id,
+            joining: Some(Joining { peers, pause: Duration::ZERO, next_check: never, until: never }),
+            introductions_left: MAX_DIRECT,
+            goodbye: Recipients::default(),
             relays: Vec::new(),
             suspicions: BTreeMap::new(),
             health: 0,
             next_period: Instant::ZERO,
             next_news: Instant::MAX,
-            next_knock: Instant::ZERO,
-            knock_pause: options.period,
+            must_broadcast: false,
+            next_broadcast: Instant::ZERO,
+            seeds,
+            next_seed_poll: Instant::MAX,
+            next_seed_check: Instant::ZERO,
+            next_reconnect: Instant::ZERO,
+            reconnect_periods: 1,
+            syncs_left: 0,
             differs_since: None,
             has_claimed_id: false,
             wake_at: Instant::ZERO,
@@ -238,6 +311,7 @@ impl Gossip {
     pub fn set_address(&mut self, address: SocketAddr) {
         if self.phase == Phase::Running {
             self.announce(|me| me.address = SocketAddr::new(address.ip(), address.port()));
+            self.must_broadcast = true;
         }
     }
 
@@ -287,6 +361,7 @@ impl Gossip {
             }
             Command::SetMetadata(metadata) => {
                 self.announce(|me| me.metadata = metadata);
+                self.must_broadcast = true;
                 News::Done
             }
             Command::Set { key, value } => {

@@ -8,6 +8,7 @@ use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Refusal};
 use synod_transport::time::Instant;
 use synod_transport::trace::Value;
 
+use super::member::State;
 use super::message::{Body, Packet};
 use super::state::{Command, Gossip, News, Out, Phase};
 use super::value::Entry;
@@ -53,6 +54,7 @@ impl Machine for Gossip {
         if now >= self.wake_at {
             self.on_time(now, effects);
         }
+        self.continue_leaving(now, effects);
         self.report_evictions(effects);
         if self.phase == Phase::Gone {
             self.wake_at = Instant::MAX;
@@ -106,14 +108,8 @@ impl Gossip {
             return;
         }
         let is_sync = matches!(packet.body, Body::Delta { .. });
-        // Updates from a sync have usually reached the other nodes already, so this node gossips them only once.
-        let sent = if is_sync { u32::MAX - 1 } else { 0 };
-        for rumor in core::mem::take(&mut packet.members) {
-            if rumor.member.id == from && from != self.options.id && self.table.contradicts(&rumor.member) {
-                self.tell(from, &[from], false, effects);
-            }
-            self.learn(now, rumor, sent, effects);
-        }
+        let was_alone = self.table.live() <= 1;
+        self.learn_members(now, from, core::mem::take(&mut packet.members), is_sync, effects);
         self.notice_release(from, &packet);
         let Packet { fingerprint, body, values, note, .. } = packet;
         if note.is_some() || !values.is_empty() {
@@ -124,13 +120,23 @@ impl Gossip {
         if !is_echo {
             self.release_if_synced(now, fingerprint, &body);
         }
+        let is_reconnect = matches!(body, Body::Ack { probe } if self.is_reconnect(probe));
+        let is_part_of_sync = is_reconnect || body.has_note();
         match body {
             Body::News => {}
+            // The sender is about to stop, so gossip would be wasted on it.
+            Body::Ping { probe } if self.table.get(from).is_some_and(|it| it.state == State::Left) => {
+                self.send_own_record(from, Body::Ack { probe }, effects);
+            }
             Body::Ping { probe } => {
                 self.send(from, Body::Ack { probe }, effects);
+                if was_alone && !is_echo {
+                    // This may be a seed that has restarted, and that nobody has missed yet.
+                    self.send_digest(from, effects);
+                }
                 self.compare(now, from, fingerprint, effects);
             }
-            Body::Ack { probe: 0 } => self.on_door_opened(from, fingerprint, effects),
+            Body::Ack { probe } if is_reconnect => self.on_reconnect(from, probe, fingerprint, effects),
             Body::Ack { probe } => {
                 self.on_ack(from, probe, effects);
                 self.compare(now, from, fingerprint, effects);
@@ -139,6 +145,9 @@ impl Gossip {
             Body::Nack { probe } => self.on_nack(probe),
             Body::Digest { known, values } => self.on_digest(from, &known, values, effects),
             Body::Delta { wanted, wants_values } => self.tell(from, &wanted, wants_values, effects),
+        }
+        if is_part_of_sync && !is_echo {
+            self.track_join(now, from, fingerprint, note.as_ref(), is_sync);
         }
     }
 
@@ -153,28 +162,40 @@ impl Gossip {
     }
 
     fn on_time(&mut self, now: Instant, effects: &mut Out) {
-        if matches!(self.phase, Phase::Leaving { until, .. } if now >= until) {
-            return self.finish_leaving(effects);
+        if self.phase == Phase::Gone {
+            return;
         }
         self.end_relays(now, effects);
         self.check_probe(now, effects);
         self.judge(now, effects);
-        if now >= self.next_knock {
-            self.knock(now, effects);
+        self.check_join(now, effects);
+        if now >= self.next_reconnect {
+            self.reconnect(now, effects);
+        }
+        if now >= self.next_seed_poll {
+            self.poll_seeds(now, effects);
         }
         if now >= self.next_period {
             self.purge();
+            self.forget_members(now, effects);
             self.begin_period(now, effects);
         }
     }
 
     fn next_deadline(&self) -> Instant {
-        let mut next = self.next_period.min(self.next_news).min(self.next_knock).min(self.next_verdict());
+        let mut next = self.next_period.min(self.next_news).min(self.next_verdict());
+        next = next.min(self.next_reconnect).min(self.next_seed_poll);
+        if self.must_broadcast {
+            next = next.min(self.next_broadcast);
+        }
+        if let Some(joining) = &self.joining {
+            next = next.min(joining.next_check);
+        }
         if let Some(probe) = &self.probe {
             next = next.min(probe.deadline);
         }
         if let Phase::Leaving { until, .. } = self.phase {
-            next = next.min(until);
+            next = next.min(until).min(self.goodbye.next_attempt);
         }
         self.relays.iter().fold(next, |next, relay| next.min(relay.deadline))
     }

@@ -79,10 +79,13 @@ impl Gossip {
         self.send_delta(to, self.delta(), ids, with_values, effects);
     }
 
-    /// Sends the writes of this process, unless others have replaced them. Deletions go first, because they make room.
-    pub(super) fn send_own_writes(&self, to: NodeId, effects: &mut Out) {
-        let current = |own: &Dated| self.values.get(&own.entry.key).filter(|it| it.is_same_write(own));
-        let mut written: Vec<&Dated> = self.writes.latest.values().filter_map(current).collect();
+    /// Sends the writes of this process, unless others have replaced them, and those that it is still gossiping. Deletions go first,
+    /// because they make room.
+    pub(super) fn hand_over_values(&self, to: NodeId, effects: &mut Out) {
+        let is_own =
+            |it: &Dated| self.writes.latest.get(&it.entry.key).is_some_and(|own| it.is_same_write(own));
+        let is_needed = |it: &&Dated| is_own(it) || self.value_news.contains(&it.entry.key);
+        let mut written: Vec<&Dated> = self.values.iter().filter(is_needed).collect();
         written.sort_by_key(|it| !it.entry.is_deleted());
         self.send_values(to, written.into_iter(), effects);
     }

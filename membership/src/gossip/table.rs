@@ -1,10 +1,12 @@
 //! Everything that a node knows about the members, itself included.
 
 use core::ops::RangeInclusive;
+use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use synod_transport::ids::NodeId;
 use synod_transport::rng::Rng;
+use synod_transport::time::Instant;
 
 use super::member::{Member, State, mix};
 
@@ -41,21 +43,21 @@ pub(super) struct Table {
     members: BTreeMap<NodeId, Member>,
     /// The members that are alive or suspected, in any order.
     live: Vec<NodeId>,
-    /// Dead members and those that have left, the longest gone first.
-    gone: VecDeque<NodeId>,
+    /// Dead members and those that have left, and since when, the longest gone first.
+    gone: VecDeque<(NodeId, Instant)>,
     fingerprint: u64,
     most: usize,
 }
 
 impl Table {
     /// Dead members are remembered so that they are found again after a partition, and so that old news don't revive them.
-    /// There are at most as many as live ones, or this many.
+    /// In the long run, there are at most as many as live ones, or this many.
     const LEAST_GONE: usize = 32;
 
     pub(super) fn new(me: Member, most: usize) -> Self {
         let mut table =
             Self { members: BTreeMap::new(), live: Vec::new(), gone: VecDeque::new(), fingerprint: 0, most };
-        table.merge(me);
+        table.merge(Instant::ZERO, me);
         table
     }
 
@@ -105,9 +107,10 @@ impl Table {
         self.gone.len()
     }
 
-    /// The ids of the members that are dead or have left, the longest gone first.
-    pub(super) fn gone_ids(&self) -> impl Iterator<Item = NodeId> {
-        self.gone.iter().copied()
+    /// The ids of the members that are dead, or of those that have left.
+    pub(super) fn gone_ids(&self, state: State) -> Vec<NodeId> {
+        let ids = self.gone.iter().map(|gone| gone.0);
+        ids.filter(|id| self.get(*id).is_some_and(|it| it.state == state)).collect()
     }
 
     /// A hash that is equal on nodes that know the same live members in the same versions.
@@ -117,7 +120,7 @@ impl Table {
 
     /// Stores an update if it is newer than what is known. An unknown member is added only if it is alive: otherwise, late updates would bring
     /// back forgotten ones.
-    pub(super) fn merge(&mut self, new: Member) -> Merged {
+    pub(super) fn merge(&mut self, now: Instant, new: Member) -> Merged {
         let id = new.id;
         let change = match self.members.get(&id) {
             Some(old) if !new.replaces(old) => return Merged::Old,
@@ -133,11 +136,11 @@ impl Table {
         match (was_live, is_live) {
             (false, true) => {
                 self.live.push(id);
-                self.gone.retain(|gone| *gone != id);
+                self.gone.retain(|gone| gone.0 != id);
             }
             (true, false) => {
                 self.live.retain(|live| *live != id);
-                self.gone.push_back(id);
+                self.gone.push_back((id, now));
             }
             _ => {}
         }
@@ -146,16 +149,18 @@ impl Table {
 
     /// Forgets a member that is gone. Returns false if it is not.
     pub(super) fn forget(&mut self, id: NodeId) -> bool {
-        let Some(at) = self.gone.iter().position(|gone| *gone == id) else { return false };
+        let Some(at) = self.gone.iter().position(|gone| gone.0 == id) else { return false };
         self.gone.remove(at);
         self.members.remove(&id);
         true
     }
 
-    /// Forgets the member that is gone for longest, if there are too many.
-    pub(super) fn forget_one(&mut self) -> Option<NodeId> {
-        let is_full = self.gone.len() > self.live().max(Self::LEAST_GONE);
-        self.gone.front().copied().filter(|id| is_full && self.forget(*id))
+    /// Forgets the member that is gone for longest, if there are too many. It stays for `retention`, unless
+    /// more are gone than may be live.
+    pub(super) fn forget_one(&mut self, now: Instant, retention: Duration) -> Option<NodeId> {
+        let (id, since) = *self.gone.front()?;
+        let most = if now.since(since) < retention { self.most } else { self.live() };
+        (self.gone.len() > most.max(Self::LEAST_GONE) && self.forget(id)).then_some(id)
     }
 }
 

@@ -24,6 +24,27 @@ impl Gossip {
         effects.send(to, packet);
     }
 
+    /// Sends the same message to all receivers. It has this node's record, and counts as one retransmission of the other news.
+    pub(super) fn send_to_all(&mut self, receivers: &[NodeId], body: Body, effects: &mut Out) {
+        let Some(first) = receivers.first() else { return };
+        let mut packet = self.packet(body);
+        self.own_news = self.own_news.max(1);
+        self.add_news(*first, &mut packet);
+        receivers.iter().for_each(|to| effects.send(*to, packet.clone()));
+    }
+
+    /// Sends a message that uses up no retransmissions of news, for example because the receiver is probably gone.
+    pub(super) fn send_own_record(&self, to: NodeId, body: Body, effects: &mut Out) {
+        effects.send(to, self.own_record(to, body));
+    }
+
+    /// A message with this node's record. If the receiver isn't listed as alive, it has that record too, so that the receiver can refute it.
+    pub(super) fn own_record(&self, receiver: NodeId, body: Body) -> Packet {
+        let doubt = self.rumor(receiver).filter(|it| it.member.state != State::Alive);
+        let members = doubt.into_iter().chain(self.rumor(self.options.id)).collect();
+        Packet { members, ..self.packet(body) }
+    }
+
     /// A message without news.
     pub(super) fn packet(&self, body: Body) -> Packet {
         let (cluster, fingerprint) = (self.options.cluster, self.fingerprint());
@@ -101,7 +122,7 @@ impl Gossip {
         let mut me = me.clone();
         me.version.change = me.version.change.saturating_add(1);
         change(&mut me);
-        self.table.merge(me);
+        self.table.merge(self.now, me);
         self.own_news = Self::sends(self.table.live());
     }
 }

@@ -7,6 +7,8 @@ mod autopilot;
 pub(crate) mod configuration;
 mod datagrams;
 pub(crate) mod deletion;
+pub(crate) mod deploys;
+mod fleet;
 mod gossip;
 pub(crate) mod group;
 mod histories;
@@ -22,6 +24,7 @@ pub(crate) type Rule = (&'static str, fn() -> Result<(), String>);
 pub(crate) fn rules() -> impl Iterator<Item = Rule> {
     let gossip = gossip::RULES.into_iter().chain(restarts::RULES).chain(datagrams::RULES);
     let gossip = gossip.chain(ordering::RULES).chain(deletion::RULES).chain(deletion::SLOW_RULES);
+    let gossip = gossip.chain(deploys::RULES).chain(deploys::SLOW_RULES);
     gossip.chain(quorum::RULES).chain(configuration::RULES).chain(autopilot::RULES).chain(robustness::RULES)
 }
 

@@ -69,7 +69,15 @@ fn f17_a_second_accuser() -> Result<(), String> {
         let health: Vec<_> = group.news.iter().filter(|it| matches!(it.2, News::Health(_))).collect();
         require(health.is_empty(), || format!("nodes doubt themselves: {health:?}"))?;
     }
-    Ok(())
+    // The second accuser comes after the shortest timeout.
+    let mut group = Group::new(3);
+    group.divide(&[1], &[2, 3]);
+    group.run(10);
+    let before = group.node(1).health();
+    group.tell(2, 1, &[said(State::Suspect, 2, 10, 0), said(State::Suspect, 3, 10, 0)]);
+    group.run_for(Duration::from_millis(1));
+    let after = group.node(1).health();
+    require(after == before, || format!("the health has gone from {before} to {after}"))
 }
 
 fn random_faults() -> Result<(), String> {

@@ -126,7 +126,7 @@ faults_of_values_and! {
 
     /// Stops as soon as anybody has answered its goodbye.
     GoodbyeToAnybody = "goodbye-to-anybody" breaks "an answer from a reused address doesn't confirm a goodbye"
-        edit("gossip::probing::on_ack", "self.told_goodbye.contains(&from)", "true");
+        edit("gossip::leaving::on_goodbye_ack", "self.goodbye.unconfirmed.remove(&from)", "self.goodbye.unconfirmed.pop_first().is_some()");
 
     /// Gives a write its version before it has heard the old value.
     WriteAtOnce = "write-at-once" breaks "a write after a restart replaces the value of another member"
@@ -147,15 +147,15 @@ faults_of_values_and! {
 
     /// Leaves with the writes that it has held back.
     LeaveWithWrites = "leave-with-writes" breaks "a node that leaves passes on its writes"
-        edit("gossip::contact::finish_leaving", "self.release_writes();", "");
+        edit("gossip::leaving::finish_leaving", "self.release_writes();", "");
 
     /// Passes on only the writes that fit its goodbye.
     ShortGoodbye = "short-goodbye" breaks "a node that leaves passes on more writes than fit its goodbye"
-        edit("gossip::contact::say_goodbye", "self.send_own_writes(*other, effects);", "");
+        edit("gossip::leaving::say_goodbye", "self.hand_over_values(*heir, effects);", "");
 
     /// Leaves without asking for the values that its writes must replace.
     LeaveWithoutSync = "leave-without-sync" breaks "a write between a restart and a goodbye replaces the old value"
-        edit("gossip::contact::say_goodbye", "self.send_digest(*other, effects);", "");
+        edit("gossip::leaving::say_goodbye", "self.send_digest(*heir, effects);", "");
 
     /// Takes its own digest for another node's.
     SyncWithItself = "sync-with-itself" breaks "a node that is its own seed doesn't sync with itself"
@@ -164,6 +164,72 @@ faults_of_values_and! {
     /// Believes that equal versions have equal metadata.
     SameVersionSameMetadata = "same-version-same-metadata" breaks "new metadata win although the incarnation is the same"
         edit("gossip::table::contradicts", "it.metadata != said.metadata", "false");
+
+    // Deploys.
+
+    /// Says goodbye to only three members.
+    FewGoodbyes = "few-goodbyes" breaks "members that leave together are gone within a second"
+        edit("gossip::leaving::say_goodbye", "self.table.live_ids().iter()", "self.table.live_ids()[..heirs.len()].iter()");
+
+    /// Leaves it to gossip to tell most members of a large group.
+    CappedGoodbyes = "capped-goodbyes" breaks "most of 100 members leave within a second"
+        edit("gossip::leaving::say_goodbye", "self.table.live_ids().iter()", "self.table.live_ids()[..self.table.live().min(32)].iter()");
+
+    /// Says goodbye only once.
+    OneGoodbye = "one-goodbye" breaks "a lost goodbye is repeated"
+        edit("gossip::leaving::continue_leaving", "self.goodbye.attempts >= ATTEMPTS", "true");
+
+    /// Trusts its values to members that leave too.
+    HeirsThatLeave = "heirs-that-leave" breaks "values outlive members that leave together"
+        edit("gossip::leaving::finish_leaving", "!confirmed.is_empty()", "false");
+
+    /// Forgets members while old news about them are still around.
+    ForgetAtOnce = "forget-at-once" breaks "old news don't bring back members that have left together"
+        edit("gossip::table::forget_one", "now.since(since) < retention", "false");
+
+    /// Backs off although it is alone.
+    LoneBackoff = "lone-backoff" breaks "an instance finds a late seed within a second"
+        edit("gossip::reconnect::poll_seeds", "self.table.live() <= 1", "false");
+
+    /// Doesn't ask again for the values that got lost.
+    SyncOnce = "sync-once" breaks "a node has all values when it has joined, although messages get lost"
+        edit("gossip::joining::check_join", "behind.is_empty()", "true");
+
+    /// Is content with the first seed that answers.
+    FirstSeedOnly = "first-seed-only" breaks "a seed that has just started doesn't complete a join"
+        edit("gossip::joining::track_join", "it.member.is_some()", "true");
+
+    /// Leaves it to gossip to tell the others of its start.
+    JoinSilently = "join-silently" breaks "each step of a rolling deploy is known within a second"
+        edit("gossip::joining::introduce", "self.send_own_record(to, Body::News, effects);", "");
+
+    /// Leaves it to gossip to tell the others of its metadata.
+    NoBroadcast = "no-broadcast" breaks "a restart and new metadata are known within a second"
+        edit("gossip::contact::broadcast", "self.table.live() <= MAX_DIRECT", "false");
+
+    /// Treats a lost seed like any lost member.
+    NoSeedPolls = "no-seed-polls" breaks "the only seed is found within a second, however many have gone"
+        edit("gossip::reconnect::poll_seeds", "it.id != self.options.id", "true");
+
+    /// Waits for the group to notice that it has restarted.
+    NoSyncWhenProbed = "no-sync-when-probed" breaks "a seed that restarts unnoticed is found within 10 s"
+        edit("gossip::step::on_packet", "was_alone && !is_echo", "false");
+
+    /// Pings one dead member in each round, however many there are.
+    OneLostMember = "one-lost-member" breaks "a partition heals within 20 s, however many have gone"
+        edit("gossip::reconnect::reconnect", "self.sample(dead, share)", "self.sample(dead, 1)");
+
+    /// Gives a suspect more time the more members have gone.
+    GoneMembersCount = "gone-members-count" breaks "a crash is known within 15 s, however many have gone"
+        edit("gossip::learning::suspicion", "self.table.live()", "self.table.live() + self.table.gone()");
+
+    /// Slows down without a limit while it gets no answers.
+    EndlessDoubt = "endless-doubt" breaks "the rest of a group notices within 3 minutes that most have crashed"
+        edit("gossip::state::set_health", "health.min(8)", "health.min(800)");
+
+    /// Looks for members that have left as eagerly as for dead ones.
+    PingAllDeparted = "ping-all-departed" breaks "a group is quiet again after a deploy"
+        edit("gossip::reconnect::reconnect", "self.sample(left, 1)", "left.clone()");
 
     // Datagrams.
 
@@ -211,8 +277,9 @@ faults_of_values_and! {
         edit("gossip::table::merge", "new.state != State::Alive", "false");
 
     /// Looks for others only once.
-    KnockOnce = "knock-once" breaks "f08: two nodes find each other again"
-        edit("gossip::contact::knock", "now.plus(wait / 2 + self.part_of(wait))", "Instant::MAX");
+    ReconnectOnce = "reconnect-once" breaks "f08: two nodes find each other again"
+        edit("gossip::reconnect::reconnect", "now.plus(wait / 2 + self.part_of(wait))", "Instant::MAX")
+        edit("gossip::reconnect::poll_seeds", "it.id != self.options.id", "true");
 
     /// Blames the new process for the silence of the old one.
     BlameNewProcess = "blame-new-process" breaks "f09: a restart during a test isn't held against the new process"
@@ -227,7 +294,8 @@ faults_of_values_and! {
 
     /// Doesn't introduce itself.
     NoIntroduction = "no-introduction" breaks "f14: a restart is noticed at once"
-        edit("gossip::state::new", "Self::sends(1)", "0");
+        edit("gossip::state::new", "Self::sends(1)", "0")
+        edit("gossip::step::on_packet", "was_alone && !is_echo", "false");
 
     /// Takes a message from a dead member for a sign that it can be reached.
     ReviveSender = "revive-sender" breaks "f15: a one-way link doesn't disturb the group for long"
@@ -273,32 +341,36 @@ faults_of_values_and! {
 
     /// Thinks that a lost member that answers knows nothing new.
     NothingToTell = "nothing-to-tell" breaks "groups that never met become one"
-        edit("gossip::contact::on_door_opened", "theirs != self.fingerprint()", "false");
+        edit("gossip::reconnect::on_reconnect", "theirs != self.fingerprint()", "false");
 
     /// Doesn't tell lost members that it believes them dead.
     NothingToObject = "nothing-to-object" breaks "divided groups become one again"
-        edit("gossip::contact::on_door_opened", "theirs != self.fingerprint()", "false")
-        edit("gossip::telling::add_news", "self.table.gone() == 0", "true");
+        edit("gossip::reconnect::on_reconnect", "theirs != self.fingerprint()", "false")
+        edit("gossip::telling::add_news", "self.table.gone() == 0", "true")
+        edit("gossip::telling::own_record", "it.member.state != State::Alive", "false");
 
     /// Believes the other side of a partition, which has declared everybody dead.
     BelieveOtherSide = "believe-other-side" breaks "a partition turns nobody against its own side"
         edit("gossip::learning::could_object", "member.state.is_live()", "false");
 
     /// Doesn't look for a member that has just been declared dead.
-    KnockLate = "knock-late" breaks "a short partition is over soon"
-        edit("gossip::contact::knock_soon", "self.next_knock.min(now.plus(pause / 2 + self.part_of(pause)))", "self.next_knock");
+    ReconnectLate = "reconnect-late" breaks "a short partition is over soon"
+        edit("gossip::reconnect::reconnect_soon", "self.next_reconnect.min(now.plus(pause / 2 + self.part_of(pause)))", "self.next_reconnect")
+        edit("gossip::reconnect::poll_seeds", "it.id != self.options.id", "true");
 
     /// The same for a member that has said goodbye.
-    KnockLateAfterGoodbye = "knock-late-after-goodbye" breaks "the only seed is found soon after it has left and restarted"
-        edit("gossip::contact::knock_soon", "self.next_knock.min(now.plus(pause / 2 + self.part_of(pause)))", "self.next_knock");
+    ReconnectLateAfterGoodbye = "reconnect-late-after-goodbye" breaks "the only seed is found soon after it has left and restarted"
+        edit("gossip::reconnect::reconnect_soon", "self.next_reconnect.min(now.plus(pause / 2 + self.part_of(pause)))", "self.next_reconnect")
+        edit("gossip::reconnect::poll_seeds", "it.id != self.options.id", "true");
 
     /// Never compares what it knows with others.
     NeverCompare = "never-compare" breaks "news that got lost are repeated"
-        edit("gossip::contact::compare", "theirs == self.fingerprint()", "true");
+        edit("gossip::contact::compare", "theirs == self.fingerprint()", "true")
+        edit("gossip::reconnect::on_reconnect", "theirs != self.fingerprint()", "false");
 
     /// Leaves without a word.
     LeaveSilently = "leave-silently" breaks "a goodbye is heard at once"
-        edit("gossip::contact::say_goodbye", "self.some_others(GOODBYES, self.options.id)", "Vec::new()");
+        edit("gossip::leaving::continue_leaving", "self.goodbye.unconfirmed.is_empty()", "true");
 
     /// Always claims its id back.
     ClaimForever = "claim-forever" breaks "one of two processes with the same id stops"
