@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use synod_membership::gossip::{Change, Command, Entry, Gossip, Member, News, Packet};
-use synod_transport::ids::NodeId;
+use synod_transport::ids::{NodeId, Tag};
 use synod_transport::machine::{Effects, Event, Fatal, Input, Machine};
 use synod_transport::time::Instant;
 use synod_transport::trace::Value;
@@ -27,6 +27,10 @@ pub(crate) enum Request {
 pub(crate) struct View {
     pub(crate) members: BTreeMap<NodeId, Member>,
     pub(crate) values: BTreeMap<Bytes, Entry>,
+    /// Whether the first sync has ended.
+    pub(crate) is_joined: bool,
+    /// The command that has begun the goodbye, until it is answered.
+    pub(crate) leaving: Option<Tag>,
 }
 
 /// The addresses that a network sends to.
@@ -109,6 +113,21 @@ impl Connected {
         versions.eq(self.view.borrow().values.values().map(|entry| entry.version))
     }
 
+    /// Shows that the first sync has ended, and that a goodbye has begun or ended. `leave` is this step's command to leave.
+    fn show_phase(&self, leave: Option<Tag>, events: &[Event<News>]) {
+        let is_answered = |wanted: &Tag| {
+            events.iter().any(|event| {
+                matches!(event, Event::News { answers: Some(tag), .. } | Event::Refused { tag, .. } if tag == wanted)
+            })
+        };
+        self.view.send_if_modified(|view| {
+            let before = (view.is_joined, view.leaving);
+            view.is_joined = self.gossip.is_joined();
+            view.leaving = view.leaving.or(leave).filter(|tag| !is_answered(tag));
+            before != (view.is_joined, view.leaving)
+        });
+    }
+
     fn reach(&self, id: NodeId, address: SocketAddr) {
         // The address may be forbidden, for example because there are no keys. Then this member can't be reached.
         if let Err(error) = self.peers.set(id, address) {
@@ -184,6 +203,10 @@ impl Machine for Connected {
             self.gossip.set_suspended(suspensions.total(now, SystemTime::now(), uptime));
         }
         let is_command = matches!(input, Input::Command { .. });
+        let leave = match input {
+            Input::Command { tag, command: Request::Command(Command::Leave) } => Some(tag),
+            _ => None,
+        };
         let before = effects.events.len();
         let is_wake = matches!(input, Input::Wake);
         match input {
@@ -215,6 +238,7 @@ impl Machine for Connected {
         if is_command || !self.is_shown() {
             self.show_own();
         }
+        self.show_phase(leave, effects.events.get(before..).unwrap_or_default());
         Ok(())
     }
 }

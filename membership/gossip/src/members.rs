@@ -17,6 +17,7 @@ use synod_transport::store::MemLogStore;
 use synod_udp::{Mismatch, UdpOptions, UdpTransport};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
+use tokio::time::timeout;
 
 use crate::address::{listen_for_others, reachable, resolve_all};
 use crate::connected::{Connected, Request, View};
@@ -25,15 +26,21 @@ use crate::event::Event;
 use crate::options::MemberOptions;
 use crate::seeds::Seeds;
 
+/// How long a start waits for the first answer at most, and then for the values.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The instances of an application that know each other.
 ///
-/// Each tests others all the time and tells them about changes. So this list is never exact, but a crash is known everywhere within
-/// seconds.
+/// Each tests others all the time and tells them about changes. So this list is never exact; the [crate's documentation](crate) says
+/// how soon it shows each change.
+///
+/// A clone is another handle of the same instance. It gets its own copy of all later events.
 ///
 /// - Start: [`join`](Self::join), or [`start`](Self::start) with more options
 /// - Ask: [`list`](Self::list), [`value`](Self::value), [`next`](Self::next)
 /// - Tell others: [`set_metadata`](Self::set_metadata), [`set`](Self::set), [`delete`](Self::delete)
-/// - End: [`leave`](Self::leave). If you drop this value instead, the others believe that the process has crashed.
+/// - End: [`leave`](Self::leave). If you drop all handles instead, the others believe that the process has crashed.
 #[derive(Debug)]
 pub struct Members {
     id: NodeId,
@@ -51,7 +58,8 @@ impl Members {
     /// Joins the others, or waits for them. Every instance needs an id of its own. It listens on `listen`, with UDP and TCP, and
     /// `seeds` are the addresses of some others. All instances can have the same list.
     ///
-    /// Returns as soon as another member has answered, and after a second at the latest. The search for others never ends.
+    /// Returns as soon as this instance has the values of the members that have answered. It waits up to a second for an answer, and
+    /// up to two more for the values. The search for others never ends.
     ///
     /// Without [`MemberOptions::keys`], all addresses must be on this host.
     ///
@@ -216,11 +224,14 @@ impl Members {
         self.command(Command::Forget(NodeId::new(id))).await
     }
 
-    /// Says goodbye, so that the others don't have to find out, and stops. The values that this instance has set are sent with the
-    /// goodbye, once. They are lost if it knows no other member yet. When this returns, the port is free and all tasks have ended.
+    /// Says goodbye, so that the others don't have to find out, and stops the instance for all handles. That takes a period at most.
+    /// The values that this instance has set are sent with the goodbye, unacknowledged. They are lost if it knows no other member yet.
+    /// When this returns, the port is free and all tasks have ended.
     pub async fn leave(mut self) {
-        // Ignore the error: it means that this instance has stopped already.
+        // Ignore the error: it means that this instance has stopped already, or that another handle is leaving.
         let _ = self.command(Command::Leave).await;
+        // Don't cut that handle's goodbye short. An error means that the instance has stopped.
+        let _ = self.view.wait_for(|view| view.leaving.is_none()).await;
         self.node.stop().await;
         // Nothing is ever sent: this ends when the other side is dropped.
         let _ = self.running.changed().await;
@@ -240,13 +251,31 @@ impl Members {
 
     async fn wait_for_others(&mut self, period: Duration) {
         let others = self.view.wait_for(|view| view.members.len() > 1);
-        // A timeout is no error, because this instance may be the first one.
-        let _ = tokio::time::timeout(period.min(Duration::from_secs(1)), others).await;
+        // A timeout is no error, because this instance may be the first one, and a later sync brings missing values.
+        if timeout(period.min(ANSWER_TIMEOUT), others).await.is_ok() {
+            let _ = timeout(SYNC_TIMEOUT, self.view.wait_for(|view| view.is_joined)).await;
+        }
     }
 }
 
-/// Runs the protocol on the port of a node. `is_inline` means that the network is simulated.
-pub fn run_on_tcp(
+impl Clone for Members {
+    fn clone(&self) -> Self {
+        Self {
+            id: self.id,
+            address: self.address,
+            node: self.node.clone(),
+            control: self.control.clone(),
+            view: self.view.clone(),
+            events: self.control.news(),
+            mismatches: self.mismatches.as_ref().map(broadcast::Receiver::resubscribe),
+            running: self.running.clone(),
+        }
+    }
+}
+
+/// Runs the protocol on the port of a node. If there are seeds, it waits for them like [`Members::join`]. `is_inline` means that the
+/// network is simulated.
+pub async fn run_on_tcp(
     gossip: Options,
     network: TcpTransport,
     peers: synod_tcp::Peers,
@@ -254,17 +283,18 @@ pub fn run_on_tcp(
 ) -> Members {
     // The system's routes say nothing about a simulated network.
     let listen = Some(network.local_addr()).filter(|it| !(is_inline && it.ip().is_unspecified()));
-    let address = gossip.address;
+    let (address, period, has_seeds) = (gossip.address, gossip.period, !gossip.seeds.is_empty());
     let machine = Connected::new(Gossip::new(gossip), Box::new(peers.clone()), listen, is_inline);
-    Members::run(machine, address, network, async move { peers.closed().await }, is_inline)
+    let mut members = Members::run(machine, address, network, async move { peers.closed().await }, is_inline);
+    if has_seeds {
+        members.wait_for_others(period).await;
+    }
+    members
 }
 
 /// Another handle of the same instance.
 pub fn subscribe(members: &Members) -> Members {
-    let (node, control, view) = (members.node.clone(), members.control.clone(), members.view.clone());
-    let (events, running) = (control.news(), members.running.clone());
-    let mismatches = members.mismatches.as_ref().map(broadcast::Receiver::resubscribe);
-    Members { id: members.id, address: members.address, node, events, control, view, mismatches, running }
+    members.clone()
 }
 
 /// `None` if there will be no more.

@@ -31,7 +31,7 @@ pub struct MemberOptions {
     pub unauthenticated: Unauthenticated,
     /// What this instance says about itself, at most 512 bytes.
     pub metadata: Bytes,
-    /// Each instance tests one other in this time. A crash is noticed after 1.6 periods on average. Default 1 s.
+    /// Each instance tests one other in this time. A crash is first suspected after 1.6 periods on average. Default 1 s.
     pub period: Duration,
 }
 

@@ -42,20 +42,20 @@ async fn bind(id: u64) -> TcpTransport {
     TcpTransport::bind_on(Arc::new(Hosts), options).await.unwrap()
 }
 
-fn run(id: u64, network: TcpTransport, other: u64, port: u16) -> Members {
+async fn run(id: u64, network: TcpTransport, other: u64, port: u16) -> Members {
     let own = (OWN, network.local_addr().port()).into();
     let mut options = Options::new(NodeId::new(id), Incarnation::new(1), own);
     (options.seeds, options.period) = (vec![NodeId::new(other)], Duration::from_millis(50));
     let peers = network.peers();
     peers.set_name(NodeId::new(other), &format!("host:{port}")).unwrap();
-    run_on_tcp(options, network, peers, true)
+    run_on_tcp(options, network, peers, true).await
 }
 
 #[tokio::test]
 async fn a_node_lists_others_where_it_reaches_them() {
     let (one, two) = (bind(1).await, bind(2).await);
     let ports = [one.local_addr().port(), two.local_addr().port()];
-    let (mut one, two) = (run(1, one, 2, ports[1]), run(2, two, 1, ports[0]));
+    let (mut one, two) = tokio::join!(run(1, one, 2, ports[1]), run(2, two, 1, ports[0]));
     let usable = SocketAddr::from((OTHER, ports[1]));
     super::event(&mut one, |it| matches!(it, synod_gossip::Event::Member(_, it) if it.address == usable))
         .await;

@@ -1,5 +1,6 @@
 //! `synod-gossip` on real sockets. Its tests are here, which saves a test program.
 
+mod deploys;
 mod hosts;
 #[path = "../../gossip/src/suspension.rs"]
 mod suspension;

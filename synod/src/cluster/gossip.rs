@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_gossip::internal::{run_on_tcp, subscribe};
+use synod_gossip::internal::run_on_tcp;
 use synod_membership::gossip::Options;
 use synod_tcp::{Progress, TcpTransport};
 
@@ -30,11 +30,12 @@ pub(crate) async fn start(node: &StartedReplica, metadata: Bytes) -> Result<Memb
         options.seeds.push(other);
     }
     node.lifecycle.spawn(stay_introduced(peers.clone(), group.election_timeout));
-    let members = run_on_tcp(options, network, peers.clone(), node.environment.is_simulated());
-
     // Take addresses from the consensus configuration, because gossip can't spread a new address if all nodes have moved.
-    node.lifecycle.spawn(async move { group.changes.follow_members(&peers, |_| ()).await });
-    let (own, shutdown) = (subscribe(&members), node.lifecycle.shutdown.clone());
+    let followed = peers.clone();
+    node.lifecycle.spawn(async move { group.changes.follow_members(&followed, |_| ()).await });
+
+    let members = run_on_tcp(options, network, peers, node.environment.is_simulated()).await;
+    let (own, shutdown) = (members.clone(), node.lifecycle.shutdown.clone());
     node.lifecycle.spawn_graceful(async move {
         shutdown.cancelled().await;
         own.leave().await;
