@@ -23,12 +23,14 @@ use synod_transport::time::Instant;
 use super::member::Rank;
 use super::message::{Body, LINE_BYTES, Packet};
 use super::note::Note;
-use super::past::Dated;
+use super::past::{Dated, Moment};
 use super::state::{Gossip, Out};
 use super::value::MAX_KEYS;
 
 /// The most that fits into a datagram over IPv4. It also keeps the number of news in a message within 16 bits.
 const LARGEST_MESSAGE: usize = 65_507;
+/// For how many periods after a write other members may still lack it.
+const RECENT_PERIODS: u32 = 5;
 
 impl Gossip {
     pub(super) fn send_digest(&mut self, to: NodeId, effects: &mut Out) {
@@ -79,12 +81,15 @@ impl Gossip {
         self.send_delta(to, self.delta(), ids, with_values, effects);
     }
 
-    /// Sends the writes of this process, unless others have replaced them, and those that it is still gossiping. Deletions go first,
+    /// Sends the writes of this process, unless others have replaced them, and recent ones that it is still gossiping. Deletions go first,
     /// because they make room.
     pub(super) fn hand_over_values(&self, to: NodeId, effects: &mut Out) {
         let is_own =
             |it: &Dated| self.writes.latest.get(&it.entry.key).is_some_and(|own| it.is_same_write(own));
-        let is_needed = |it: &&Dated| is_own(it) || self.value_news.contains(&it.entry.key);
+        // A newcomer also gossips old values, which all others have. Sending those would crowd out goodbyes.
+        let now = Moment::before(self.age_clock(), 0);
+        let is_recent = |it: &Dated| it.written.plus(self.options.period * RECENT_PERIODS) > now;
+        let is_needed = |it: &&Dated| is_own(it) || is_recent(it) && self.value_news.contains(&it.entry.key);
         let mut written: Vec<&Dated> = self.values.iter().filter(is_needed).collect();
         written.sort_by_key(|it| !it.entry.is_deleted());
         self.send_values(to, written.into_iter(), effects);

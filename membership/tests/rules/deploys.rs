@@ -9,10 +9,11 @@ use super::fleet::Fleet;
 use super::group::Said;
 use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 7] = [
+pub(super) const RULES: [Rule; 8] = [
     ("members that leave together are gone within a second", || mass_departures(30, 1)),
     ("a lost goodbye is repeated", a_lost_goodbye),
     ("values outlive members that leave together", values_outlive_departures),
+    ("a newcomer that leaves doesn't send old values back", a_short_stay),
     ("old news don't bring back members that have left together", old_news_after_departures),
     ("an instance finds a late seed within a second", a_late_seed),
     ("a node has all values when it has joined, although messages get lost", a_lossy_join),
@@ -162,6 +163,16 @@ fn a_join_through_an_empty_seed() -> Result<(), String> {
         fleet.group.start(id, 10, |options| options.seeds = [other, 1].map(NodeId::new).into());
     }
     joins(&mut fleet, 4, 500, 20)
+}
+
+fn a_short_stay() -> Result<(), String> {
+    let mut fleet = seed_with_values();
+    let id = fleet.add();
+    fleet.group.run_for(Duration::from_millis(10));
+    fleet.group.sent = 0;
+    fleet.end(id, State::Left);
+    let sent = fleet.group.sent;
+    require(sent == 2, || format!("{sent} messages say goodbye to two members"))
 }
 
 /// Each step starts some instances, and stops as many old ones as soon as the new ones have joined. The seed is replaced last.

@@ -183,6 +183,10 @@ faults_of_values_and! {
     HeirsThatLeave = "heirs-that-leave" breaks "values outlive members that leave together"
         edit("gossip::leaving::finish_leaving", "!confirmed.is_empty()", "false");
 
+    /// Hands over every value that it is gossiping.
+    HandOverOldValues = "hand-over-old-values" breaks "a newcomer that leaves doesn't send old values back"
+        edit("gossip::sync::hand_over_values", "is_recent(it)", "(is_recent(it) | true)");
+
     /// Forgets members while old news about them are still around.
     ForgetAtOnce = "forget-at-once" breaks "old news don't bring back members that have left together"
         edit("gossip::table::forget_one", "now.since(since) < retention", "false");
