@@ -113,7 +113,8 @@ impl Execution {
         // Members that return are welcome even if there are too many.
         let live = self.live();
         assert!(live <= 2 * self.options.max_members + 32, "{live} live members");
-        assert!(self.node.members().count() <= live + live.max(32) + 1);
+        // Lost members stay for 60 periods, unless there are more than may be live.
+        assert!(self.node.members().count() <= live + live.max(self.options.max_members).max(32) + 1);
     }
 
     fn live(&self) -> usize {
