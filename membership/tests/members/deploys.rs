@@ -9,6 +9,7 @@ use synod_membership::gossip::Options;
 use synod_tcp::{TcpOptions, TcpTransport};
 use synod_transport::ids::{ClusterId, Incarnation, NodeId};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::{event, options};
 
@@ -106,9 +107,9 @@ async fn a_second_leave_does_not_cut_the_goodbye_short() {
     let members = over_tcp(2, &[&seed]).await;
     // Nobody confirms the goodbye, so it lasts for a period.
     tokio::task::spawn_blocking(|| drop(seed_runtime)).await.unwrap();
-    tokio::select! {
-        () = members.clone().leave() => panic!("the first handle has stopped the instance"),
-        () = members.leave() => panic!("the second handle has stopped the instance"),
-        () = tokio::time::sleep(Duration::from_millis(100)) => {}
-    }
+    let (first, second) = (members.clone().leave(), members.leave());
+    let either = async {
+        tokio::select! { () = first => {}, () = second => {} }
+    };
+    assert!(timeout(Duration::from_millis(100), either).await.is_err(), "the instance has stopped");
 }
