@@ -28,7 +28,7 @@ async fn the_page_has_every_field_with_its_default() {
         ("`synod::DiskOptions`", fields(&DiskOptions::default())),
         ("`synod::groups::GroupOptions`", fields(&GroupOptions::default())),
         ("`synod::groups::GroupSpec`", group_spec),
-        ("`synod::Locks`", locks),
+        ("`Locks`", locks),
         (
             "`synod_transport::replication::Config`",
             without(fields(&synod::transport::replication::Config::new(ID)), &["id"]),
@@ -84,7 +84,11 @@ async fn of_a_running_node() -> (Fields, Fields) {
     spec.insert("replicas".to_owned(), group.wanted_replicas.to_string());
     spec.insert("protocol".to_owned(), format!("{:?}", group.protocol.parse::<synod::Protocol>().unwrap()));
     let request = fields(&node.locks());
-    let locks = [("with_ttl", "wanted.term"), ("with_lock_delay", "wanted.rest")];
+    let locks = [
+        ("with_ttl", "wanted.term"),
+        ("with_lock_delay", "wanted.rest"),
+        ("with_minimum_hold", "minimum_hold"),
+    ];
     node.stop().await;
     (spec, locks.map(|(method, field)| (method.to_owned(), request[field].clone())).into())
 }

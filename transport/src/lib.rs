@@ -27,8 +27,6 @@ pub mod explorable;
 pub mod host;
 #[cfg(feature = "traits")]
 pub mod ids;
-#[doc(hidden)]
-pub mod internal;
 #[cfg(feature = "traits")]
 pub mod log;
 #[cfg(feature = "traits")]

@@ -8,6 +8,8 @@ mod arrival;
 mod config;
 mod disks;
 mod failover;
+#[doc(hidden)]
+pub mod internal;
 mod loss;
 mod progress;
 #[doc(hidden)]

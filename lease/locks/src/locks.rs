@@ -322,6 +322,9 @@ impl Locks {
 
 impl fmt::Debug for Locks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Locks").field("wanted", &self.wanted).finish_non_exhaustive()
+        f.debug_struct("Locks")
+            .field("wanted", &self.wanted)
+            .field("minimum_hold", &self.minimum_hold)
+            .finish_non_exhaustive()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_transport::internal::Backoff;
+use synod_transport::replication::internal::Backoff;
 use synod_transport::time::Instant;
 
 /// How long a call may take, unless the caller says otherwise.

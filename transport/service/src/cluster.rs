@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use synod_transport::internal::Backoff;
+use synod_transport::replication::internal::Backoff;
 use synod_transport::time::Instant;
 
 use crate::answer::{Answer, Ask, NO_ANSWER};

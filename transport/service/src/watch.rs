@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use futures_core::Stream;
-use synod_transport::internal::Backoff;
+use synod_transport::replication::internal::Backoff;
 
 use crate::app::App;
 use crate::cluster::Cluster;

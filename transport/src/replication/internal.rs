@@ -1,4 +1,4 @@
-//! What Synod's own crates share. It may change in any release.
+//! What the clients of a replicated log in Synod's own crates share. It may change in any release.
 
 use core::time::Duration;
 
