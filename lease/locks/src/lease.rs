@@ -110,7 +110,7 @@ impl Lease {
     }
 
     /// Records why a renewal has failed. A refusal ends the lease, at once or with its TTL.
-    pub(crate) fn not_renewed(&self, error: LockError) {
+    pub(crate) fn not_renewed(&self, error: &LockError) {
         self.look().0.renewal_error = Some(error.clone());
         match error {
             LockError::Refused(Refused::Revoked) => self.revoked(),

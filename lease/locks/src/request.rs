@@ -192,7 +192,7 @@ impl Locks {
                     unavailable(&format_args!("a renewal had no answer within {limit:?}"))
                 }
             };
-            lease.not_renewed(error);
+            lease.not_renewed(&error);
         }
     }
 
@@ -206,7 +206,7 @@ fn report_release(name: &str, answer: Result<Claim, LockError>) {
         // An earlier attempt may have been successful.
         Ok(_) | Err(LockError::Refused(Refused::Ended)) => {}
         Err(error) => {
-            tracing::warn!("the lock {name:?} wasn't released, so others may wait for its TTL: {error}")
+            tracing::warn!("the lock {name:?} wasn't released, so others may wait for its TTL: {error}");
         }
     }
 }

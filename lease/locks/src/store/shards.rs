@@ -118,7 +118,7 @@ impl Grants for Shards {
         match shard.pause(id) {
             None => return self.ask(name, Operation::Renew(id)).await,
             Some(Duration::ZERO) => {
-                self.execute(name, Action::Poll).await?.map(drop).map_err(LockError::from)?
+                self.execute(name, Action::Poll).await?.map(drop).map_err(LockError::from)?;
             }
             Some(pause) => tokio::select! {
                 () = moved => {}

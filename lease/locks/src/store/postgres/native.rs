@@ -92,15 +92,12 @@ where
 /// Like libpq, uses no TLS on a Unix socket. With `allow` and `prefer`, it tries the other way if the server refuses the first.
 #[cfg(feature = "postgres-rustls")]
 async fn open_with_rustls(mut config: Config, tls: Tls) -> Result<Session, LockError> {
-    let (first, second) = match (config.get_hosts(), config.get_hostaddrs()) {
-        ([], [address, ..]) => {
-            // A handshake needs a name.
-            config.host(address.to_string());
-            tls.attempts()
-        }
-        ([Host::Tcp(_), ..], _) | (_, [_, ..]) => tls.attempts(),
-        _ => (SslMode::Disable, None),
-    };
+    if let ([], [address, ..]) = (config.get_hosts(), config.get_hostaddrs()) {
+        // A handshake needs a name.
+        config.host(address.to_string());
+    }
+    let is_tcp = !config.get_hostaddrs().is_empty() || matches!(config.get_hosts(), [Host::Tcp(_), ..]);
+    let (first, second) = if is_tcp { tls.attempts() } else { (SslMode::Disable, None) };
     let attempt = async |mode| {
         let mut config = config.clone();
         config.ssl_mode(mode);
