@@ -3,7 +3,8 @@
    only if that was started on the host of a current member.
 
    A partition is any choice of the nodes that answer. A node may have missed its cluster's latest change of the
-   members, but no earlier one. *)
+   members. With MayMissSeveral it may have missed more. Then it can take a trial on a removed host for a takeover,
+   because nothing that it reaches differs, and its cluster undoes that stop. *)
 EXTENDS Integers, FiniteSets
 
 CONSTANTS N, MaxRestores, MaxChanges,
@@ -14,7 +15,7 @@ Original == 0
 Clusters == Original..MaxRestores  \* in the order of their creation, and so of their log indexes
 None == -1
 
-VARIABLES node,     \* per host: its cluster, the members that it knows, whether it runs, and for whom it has stopped
+VARIABLES node,     \* per host: its cluster, its configuration with a version, whether it runs, and for whom it has stopped
           members,  \* per cluster: the committed members
           host,     \* per cluster: where it was restored
           changes,
@@ -22,8 +23,9 @@ VARIABLES node,     \* per host: its cluster, the members that it knows, whether
 
 vars == <<node, members, host, changes, stops>>
 
-Node(c, view) == [cluster |-> c, view |-> view, runs |-> FALSE, lostTo |-> None]
+Node(c, view) == [cluster |-> c, view |-> view, version |-> 0, runs |-> FALSE, lostTo |-> None]
 Running(c) == {h \in Hosts : node[h].runs /\ node[h].cluster = c}
+MayMissSeveral == FALSE
 IsMajority(some, all) == 2 * Cardinality(some \cap all) > Cardinality(all)
 
 ---------------------------------------------------------------------------------
@@ -32,6 +34,7 @@ IsMajority(some, all) == 2 * Cardinality(some \cap all) > Cardinality(all)
 IsLater(new, old) == new > old
 IsMember(g, h) == g \in node[h].view
 IsCurrent(silent, remaining) == ~IsMajority(silent, remaining)
+IsNewer(g, h) == node[g].version > node[h].version
 HeedsServingTime == FALSE
 (* A host that runs without data says so, also with `join_only`. *)
 IsDiscarded(c) == node[host[c]].runs /\ node[host[c]].cluster # c
@@ -43,8 +46,10 @@ Init ==
     /\ members = [c \in Clusters |-> IF c = Original THEN Hosts ELSE {}]
     /\ host = [c \in Clusters |-> None] /\ changes = 0 /\ stops = {}
 
+IsRefuted(h) == \E g \in Running(node[h].cluster) : h \in node[g].view /\ IsNewer(g, h) /\ ~IsMember(host[node[h].lostTo], g)
+
 Start(h) ==
-    /\ ~node[h].runs /\ (node[h].lostTo # None => IsDiscarded(node[h].lostTo))
+    /\ ~node[h].runs /\ (node[h].lostTo # None => IsDiscarded(node[h].lostTo) \/ IsRefuted(h))
     /\ node' = [node EXCEPT ![h].runs = TRUE, ![h].lostTo = None]
     /\ UNCHANGED <<members, host, changes, stops>>
 
@@ -59,8 +64,9 @@ Restore(h, c) ==
 (* The stopped host h gets this data, and the running nodes of c commit the new members. *)
 Change(c, new, h, data) ==
     /\ changes < MaxChanges /\ ~node[h].runs /\ Running(c) # {}
-    /\ \A g \in Hosts : node[g].cluster = c => node[g].view = members[c]
-    /\ node' = [g \in Hosts |-> IF g = h THEN data ELSE IF g \in Running(c) THEN [node[g] EXCEPT !.view = new] ELSE node[g]]
+    /\ \A g \in Hosts : node[g].cluster = c /\ ~MayMissSeveral => node[g].view = members[c]
+    /\ LET learn(it) == IF it.cluster = c THEN [it EXCEPT !.view = new, !.version = changes + 1] ELSE it
+       IN  node' = [g \in Hosts |-> IF g = h THEN learn(data) ELSE IF node[g].runs THEN learn(node[g]) ELSE node[g]]
     /\ members' = [members EXCEPT ![c] = new] /\ changes' = changes + 1
     /\ UNCHANGED <<host, stops>>
 
@@ -109,6 +115,10 @@ TheDecisionWins == \A old \in Clusters, new \in Clusters \ Release5 :
 
 Stopped == {h \in Hosts : node[h].lostTo # None}
 Winner(h) == node[host[node[h].lostTo]]
-StaysStopped == \A h \in Stopped : Winner(h).cluster = node[h].lostTo => ~ENABLED Start(h)
+IsReplaced(h) == host[node[h].lostTo] \in members[node[h].cluster]
+StaysStopped == \A h \in Stopped : Winner(h).cluster = node[h].lostTo /\ IsReplaced(h) => ~ENABLED Start(h)
+MistakesAreUndone == \A h \in Stopped :
+    LET own == node[h].cluster
+    IN  h \in members[own] /\ ~IsReplaced(h) /\ (\E g \in Running(own) : node[g].version = changes) => ENABLED Start(h)
 EitherSideCanBeKept == \A h \in Stopped : Winner(h).cluster = None /\ Winner(h).runs => ENABLED Start(h)
 ===============================================================================

@@ -3,6 +3,7 @@
 EXTENDS Rivalry
 
 Always(a, b) == TRUE
+Never(a, b) == FALSE
 Yes == TRUE
 IsEarlier(new, old) == new < old
 IsSilent(c) == host[c] \notin Running(c)
