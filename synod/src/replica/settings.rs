@@ -40,7 +40,11 @@ impl Configured<'_> {
     /// Whether this replica should [`refresh`](Self::refresh) the settings if it leads. No client comes before the command of a timer.
     pub(crate) fn are_due_for_timers(&self) -> bool {
         let can_propose = || self.node.versions.older_than(&self.node.changes, FORMAT_5).is_none();
-        self.app.is_sql && self.feed.has_timers() && !self.holds() && can_propose()
+        self.app.is_sql
+            && self.feed.has_timers()
+            && !self.holds()
+            && self.node.space.fits_sql_command()
+            && can_propose()
     }
 
     pub(crate) async fn refresh(&self, replica: &impl Serve) {

@@ -12,8 +12,12 @@ use synod_transport::store::StoreError;
 use synod_wal::WalError;
 use tokio::sync::watch;
 
+use super::erased::AppType;
 use crate::base::error::StartError;
 use crate::net::rpc::Response;
+
+/// `synod-sqlite` lets any command change 32 pages, and allows for three copies of each.
+const SQL_COMMAND_BYTES: u64 = 384 << 10;
 
 /// Which members have full disks, and which writes this node refuses as a result. [`upkeep`](super::upkeep) keeps it up to date.
 #[derive(Default)]
@@ -80,6 +84,16 @@ impl Space {
 
     pub(super) fn set_free_bytes(&self, bytes: u64) {
         self.missing_bytes.store(u64::MAX - bytes, Ordering::Relaxed);
+    }
+
+    /// Whether a client's request may use the reserve of a full disk.
+    pub(crate) fn reserve_admits(&self, app: &AppType, request: &[u8]) -> bool {
+        (!app.is_sql || self.fits_sql_command()) && (app.frees_space)(request)
+    }
+
+    /// Even a deletion writes new pages. Without room for them it would stall the replicas, and so end reads.
+    pub(super) fn fits_sql_command(&self) -> bool {
+        self.free_bytes() >= SQL_COMMAND_BYTES
     }
 
     pub(super) fn limit(&self) -> Option<Limit> {

@@ -132,7 +132,7 @@ impl Services {
         if !is_valid {
             (self.log.app.validate)(request).map_err(Response::Refused)?;
         }
-        self.group.space.admit(|| (self.log.app.frees_space)(request))
+        self.group.space.admit(|| self.group.space.reserve_admits(&self.log.app, request))
     }
 
     async fn call(&self, owner: Option<String>, request: Bytes) -> Result<Response, Response> {

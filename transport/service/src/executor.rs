@@ -15,7 +15,6 @@ use crate::context::{ApplyError, Context, Moment, TimerChange};
 use crate::feed::{Feed, NewEvents};
 use crate::panics::catch;
 use crate::reply::{failure, outcome_in, refused};
-use crate::state::Note;
 use crate::timers::Timers;
 use crate::verdict::{Attempt, Held};
 
@@ -148,8 +147,17 @@ impl<A: App> Executor<A> {
         adopted.map_err(|error| self.fail_at(index, &error))
     }
 
-    pub(crate) fn commit(&mut self, applied: u64, notes: &[Note]) -> Result<(), StoreError> {
-        match self.app.commit(applied, notes) {
+    pub(crate) fn has_uncommitted(&self) -> bool {
+        self.uncommitted.as_ref().is_some_and(|it| !it.is_empty())
+    }
+
+    /// Records the result of a commit. A failure only stalls the replica if the database can roll it back.
+    pub(crate) fn finish_commit(
+        &mut self,
+        applied: u64,
+        committed: Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        match committed {
             Ok(()) => {
                 self.uncommitted.iter_mut().for_each(Vec::clear);
                 Ok(())

@@ -1,6 +1,7 @@
 //! One node's copy of an [`App`], with the sessions of its clients.
 
 mod answering;
+mod committing;
 mod comparing;
 mod configuring;
 mod prefetching;
@@ -387,24 +388,7 @@ impl<A: App> Replica<A> {
             outcome.clear();
             self.executor.spare = outcome;
         }
-        self.commit_changes()
-    }
-
-    /// Makes everything that was applied so far survive a restart, if the state is in a database.
-    fn commit_changes(&mut self) -> Result<(), StoreError> {
-        if self.stored.is_some() {
-            self.take_changes()?;
-            self.executor.commit(self.last, &self.unsaved)?;
-            (self.stored, self.unsaved) = (Some(self.last), Vec::new());
-        }
-        Ok(())
-    }
-
-    fn take_changes(&mut self) -> Result<(), StoreError> {
-        self.unsaved.append(&mut self.sessions.take_changes()?);
-        self.unsaved.append(&mut self.executor.timers.take_changes()?);
-        self.unsaved.append(&mut self.extension.take_changes()?);
-        Ok(())
+        self.commit_batch()
     }
 }
 

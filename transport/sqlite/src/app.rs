@@ -341,7 +341,8 @@ impl<A: SqlApp> State for Sqlite<A> {
     }
 
     fn commit(&mut self, applied: u64, notes: &[Note]) -> Result<(), StoreError> {
-        self.database_mut().and_then(|it| it.commit(applied, notes)).map_err(Error::into_store_error)
+        let committed = self.database_mut().and_then(|it| it.commit(applied, notes));
+        committed.map_err(|error| if error.is_full() { StoreError::Full } else { error.into_store_error() })
     }
 
     fn rollback(&mut self) -> Result<bool, StoreError> {

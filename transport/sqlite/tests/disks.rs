@@ -11,31 +11,10 @@ use synod_kit::output;
 use synod_sqlite::rusqlite::{Connection, OpenFlags};
 use synod_transport::service::Service as _;
 
+use crate::container::{is_inside, take_each_byte};
 use crate::groups::{Db, GROUPS, Select, open, until};
 use crate::nodes::{Hosts, set_timeouts, start_all};
 use crate::support::{Plain, Rig, app, script};
-
-/// Tells a test that it runs in the container.
-const INSIDE: &str = "SYNOD_TEST_CONTAINER";
-const MOUNTS: &str = "for it in /tmp /var/tmp; do mount -t tmpfs -o ro tmpfs $it; done
-    mount -t tmpfs tmpfs /dev/shm
-    for it in 0 1 2 3 4 5; do mkdir /dev/shm/$it; mount -t tmpfs -o size=64m tmpfs /dev/shm/$it; done
-    cd /tmp";
-
-/// Outside the container, this runs the current test in it and returns false.
-fn is_inside() -> bool {
-    if std::env::var_os(INSIDE).is_some() {
-        return true;
-    }
-    let (mut unshare, test) = (Command::new("unshare"), std::thread::current().name().unwrap().to_owned());
-    // The program is opened first, because a mount may hide it.
-    let run = format!("exec 3< \"$0\"; {MOUNTS}; exec /proc/self/fd/3 --exact \"$1\"");
-    unshare.args(["--user", "--map-root-user", "--mount", "sh", "-ec", &run]);
-    unshare.arg(std::env::current_exe().unwrap()).arg(test);
-    let report = output(unshare.env(INSIDE, "1").env_remove("TMPDIR").env_remove("SQLITE_TMPDIR")).unwrap();
-    assert!(report.contains("1 passed"), "{report}");
-    false
-}
 
 /// Leaves at most 6 of the reserve's 8 MiB.
 fn fill(disk: &Path) {
@@ -45,16 +24,15 @@ fn fill(disk: &Path) {
     ballast.write_all(&vec![1; excess]).unwrap();
 }
 
-fn take_each_byte(ballast: &Path) {
-    let mut ballast = File::options().create(true).append(true).open(ballast).unwrap();
-    std::io::copy(&mut std::io::repeat(1), &mut ballast).unwrap_err();
+fn databases(disk: usize) -> impl Iterator<Item = PathBuf> {
+    let directories = std::fs::read_dir(format!("/dev/shm/{disk}/data/replica-state"));
+    directories.into_iter().flatten().flatten().map(|it| it.path().join("state.sqlite"))
 }
 
 /// Whether a database on this disk has applied an insertion. One that lags would stall once it is full.
 fn has_rows(disk: usize) -> bool {
-    let databases = std::fs::read_dir(format!("/dev/shm/{disk}/data/replica-state"));
-    databases.into_iter().flatten().flatten().any(|it| {
-        Connection::open_with_flags(it.path().join("state.sqlite"), OpenFlags::SQLITE_OPEN_READ_ONLY)
+    databases(disk).any(|file| {
+        Connection::open_with_flags(file, OpenFlags::SQLITE_OPEN_READ_ONLY)
             .is_ok_and(|it| it.query_row("SELECT 1 FROM t", [], |_| Ok(())).is_ok())
     })
 }
@@ -170,7 +148,7 @@ async fn a_command_that_outgrows_the_disks_is_refused() {
 
 /// Restarts the last of three nodes again and again, while another file takes each byte that the node frees.
 /// The default group runs `new`, and another group has a database.
-async fn restart_without_a_free_byte<A: App>(new: fn() -> A, stays_ready: bool) {
+async fn restart_without_a_free_byte<A: App>(new: fn() -> A) {
     for (protocol, disk) in [(Protocol::Raft, 0), (Protocol::Paxos, 3)] {
         let hosts = Hosts::in_memory(&MemoryNetwork::new(), move |it| it.protocol = protocol);
         let path = |at: usize, name| PathBuf::from(format!("/dev/shm/{}/{name}", disk + at));
@@ -204,13 +182,9 @@ async fn restart_without_a_free_byte<A: App>(new: fn() -> A, stays_ready: bool) 
             if round >= 2 {
                 // This stalls the replica, because its database can't grow.
                 insert().await;
-            } else if stays_ready {
+            } else {
                 assert_eq!(count(&nodes[2]).await, "1");
             }
-        }
-        if !stays_ready {
-            // It can't read the current catalog, so it runs no other group. A rolling restart must end here.
-            println!("{}", admin.can_stop(&[2]).await.unwrap_err());
         }
         std::fs::remove_file(path(2, "ballast")).unwrap();
         assert_eq!(count(&nodes[2]).await, "3");
@@ -226,16 +200,98 @@ async fn restart_without_a_free_byte<A: App>(new: fn() -> A, stays_ready: bool) 
 #[tokio::test]
 async fn a_node_without_a_free_byte_returns_after_each_restart() {
     if is_inside() {
-        restart_without_a_free_byte(LockTable::default, true).await;
+        restart_without_a_free_byte(LockTable::default).await;
     }
 }
 
 #[synod_slow::slow]
 #[tokio::test]
-async fn a_default_group_in_sqlite_without_a_free_byte_stores_its_log_and_applies_it_later() {
+async fn a_default_group_in_sqlite_returns_without_a_free_byte() {
     if is_inside() {
-        restart_without_a_free_byte(app::<Plain>, false).await;
+        restart_without_a_free_byte(app::<Plain>).await;
     }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn the_only_voter_returns_without_a_free_byte_and_loses_nothing() {
+    if !is_inside() {
+        return;
+    }
+    for (protocol, disk) in [(Protocol::Raft, 0), (Protocol::Paxos, 1)] {
+        let hosts = Hosts::in_memory(&MemoryNetwork::new(), move |it| it.protocol = protocol);
+        let path = |name| PathBuf::from(format!("/dev/shm/{disk}/{name}"));
+        let start = async || {
+            let builder = hosts.builder_in(path("data").into(), 0, app::<Plain>());
+            builder.group_kind("sql", app::<Plain>).start(hosts.entry(0)).await.unwrap()
+        };
+        let (mut node, mut clients) = (start().await, Vec::new());
+        node.registers().set("key", "value").await.unwrap();
+        for group in GROUPS {
+            let client = open::<Plain>(&hosts, group).await;
+            client.call(&script(&["INSERT INTO t (v) VALUES (1), (2)"])).await.unwrap();
+            clients.push(client);
+        }
+        for round in 0..2 {
+            node.stop().await;
+            take_each_byte(&path("ballast"));
+            node = start().await;
+            until(async || node.check_ready().await.is_ok()).await;
+            for client in &clients {
+                assert_only_reads(client).await;
+            }
+            assert_eq!(node.registers().get("key").await.unwrap().is_some(), round == 0);
+            node.registers().remove("key").await.unwrap();
+        }
+        std::fs::remove_file(path("ballast")).unwrap();
+        for client in &clients {
+            until(async || client.call(&script(&["INSERT INTO t (v) VALUES (3)"])).await.is_ok()).await;
+        }
+        node.stop().await;
+        node = start().await;
+        assert_eq!(node.registers().get("key").await, Ok(None));
+        node.stop().await;
+    }
+}
+
+/// Not even a deletion is logged, because no replica could apply it. The table has two rows.
+async fn assert_only_reads(client: &Client<Db<Plain>>) {
+    let refusal = client.call(&script(&["DELETE FROM t WHERE v = 2"])).await;
+    assert!(matches!(refusal, Err(CallError::DiskFull { .. })), "{refusal:?}");
+    assert_eq!(client.ask(&Select("SELECT count(*) FROM t".into())).await.unwrap().unwrap(), "2");
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_default_group_in_sqlite_is_read_and_replaced_although_no_node_has_a_free_byte() {
+    if !is_inside() {
+        return;
+    }
+    let hosts = Hosts::in_memory(&MemoryNetwork::new(), |_| ());
+    let start = async |disk: usize| {
+        let builder = hosts.builder_in(format!("/dev/shm/{disk}/data").into(), disk % 3, app::<Plain>());
+        builder.group_kind("sql", app::<Plain>).bootstrap(&hosts.addresses[..3]).await.unwrap()
+    };
+    let mut nodes = <[_; 3]>::from(tokio::join!(start(0), start(1), start(2)));
+    let (client, admin) = (open::<Plain>(&hosts, None).await, hosts.remote(3).admin());
+    client.call(&script(&["INSERT INTO t (v) VALUES (1), (2)"])).await.unwrap();
+    until(async || (0..3).all(has_rows)).await;
+    (0..3).for_each(|disk| take_each_byte(format!("/dev/shm/{disk}/ballast").as_ref()));
+    // Each node restarts on its own disk, and then on a new one.
+    for disk in 0..6 {
+        println!("disk {disk}");
+        let node = &mut nodes[disk % 3];
+        until(async || admin.can_stop(&[node.identity().id.get()]).await.is_ok()).await;
+        node.stop().await;
+        take_each_byte(format!("/dev/shm/{}/ballast", disk % 3).as_ref());
+        *node = start(disk).await;
+        until(async || node.check_ready().await.is_ok()).await;
+        if disk == 2 {
+            assert_only_reads(&client).await;
+        }
+    }
+    let insert = script(&["INSERT INTO t (v) VALUES (4)", "SELECT sum(v) FROM t"]);
+    assert_eq!(client.call(&insert).await.unwrap(), "7");
 }
 
 #[synod_slow::slow]
@@ -254,15 +310,18 @@ async fn a_group_that_full_disks_have_stalled_everywhere_moves_to_the_replacemen
     let (client, admin) = (open::<Plain>(&hosts, Some("other")).await, hosts.remote(3).admin());
     client.call(&script(&["INSERT INTO t (v) VALUES (1), (2)"])).await.unwrap();
     until(async || (0..3).all(has_rows)).await;
+    // Write locks keep a logged command from being applied before the disks are full.
+    let locks = [0, 1, 2].map(|disk| Connection::open(databases(disk).next().unwrap()).unwrap());
+    locks.iter().for_each(|it| it.execute_batch("BEGIN IMMEDIATE").unwrap());
+    let impatient = client.clone().with_timeout(std::time::Duration::from_secs(3));
+    println!("{}", impatient.call(&script(&["DELETE FROM t WHERE v = 2"])).await.unwrap_err());
     // After a stop, a database has no write-ahead log whose space it could reuse.
-    for (at, node) in nodes.iter_mut().enumerate() {
+    for ((at, node), lock) in nodes.iter_mut().enumerate().zip(locks) {
         node.stop().await;
+        drop(lock);
         take_each_byte(format!("/dev/shm/{at}/ballast").as_ref());
         *node = start(at).await;
     }
-    until(async || admin.redundancy().await.unwrap().at_risk.is_empty()).await;
-    let impatient = client.clone().with_timeout(std::time::Duration::from_secs(3));
-    println!("{}", impatient.call(&script(&["DELETE FROM t WHERE v = 2"])).await.unwrap_err());
     for node in &nodes {
         until(async || node.admin().details().await.unwrap().stall.is_some()).await;
     }

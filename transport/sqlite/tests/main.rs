@@ -3,6 +3,9 @@
 
 mod cluster;
 mod compat;
+#[cfg(target_os = "linux")]
+#[path = "../../../xtask/kit/nodes/container.rs"]
+mod container;
 mod determinism;
 #[cfg(target_os = "linux")]
 mod disks;

@@ -125,7 +125,7 @@ impl GroupHost {
         }
         if self.is_disk_full.load(Relaxed)
             && replica.local.leads()
-            && !(replica.kind.app.frees_space)(request)
+            && !self.default.space.reserve_admits(&replica.kind.app, request)
         {
             return Err(self.refusal_for_full_disk(replica));
         }
