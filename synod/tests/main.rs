@@ -5,6 +5,9 @@ mod backup;
 mod batches;
 mod compat;
 mod compose;
+#[cfg(all(target_os = "linux", feature = "registers"))]
+#[path = "../../xtask/kit/nodes/container.rs"]
+mod container;
 mod data;
 mod data_directory;
 mod databases;

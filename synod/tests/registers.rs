@@ -140,3 +140,38 @@ async fn a_wiped_node_cannot_form_a_majority_with_one_that_has_never_met_it() {
     let two = Registers::open(data.path().join("empty"), 2, &nodes).await;
     assert!(matches!(two, Err(RegistersError::Lost)), "{two:?}");
 }
+
+#[cfg(target_os = "linux")]
+#[synod_slow::slow]
+#[tokio::test]
+async fn registers_return_without_a_free_byte() {
+    use crate::container::{is_inside, take_each_byte};
+    if !is_inside() {
+        return;
+    }
+    let (disks, nodes) = (Path::new("/dev/shm"), private_addresses::<3>());
+    let ballast = [1, 2, 3].map(|number| disks.join(format!("{number}/ballast")));
+    let start = async || {
+        <[_; 3]>::from(tokio::join!(open(disks, 1, &nodes), open(disks, 2, &nodes), open(disks, 3, &nodes)))
+    };
+    let mut running = start().await;
+    for round in 0..8 {
+        let (key, value) = (round.to_string(), Bytes::from(vec![round; 1000 << round]));
+        // For a moment, the nodes may still take their disks for full.
+        let wait = synod_kit::Wait::within(std::time::Duration::from_secs(30));
+        wait.until_async(async || running[0].set(key.clone(), value.clone()).await.is_ok()).await;
+        for node in &running {
+            assert_eq!(node.get(key.clone()).await, Ok(Some(value.clone())));
+        }
+        for (node, ballast) in running.iter().zip(&ballast) {
+            if round % 2 == 0 {
+                take_each_byte(ballast);
+            }
+            node.stop().await;
+            take_each_byte(ballast);
+        }
+        running = start().await;
+        assert_eq!(running[1].get(key).await, Ok(Some(value)));
+        ballast.iter().for_each(|it| std::fs::remove_file(it).unwrap());
+    }
+}

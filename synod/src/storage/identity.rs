@@ -86,11 +86,3 @@ pub(crate) fn absolute(directory: &Path) -> Result<PathBuf, StoreError> {
     std::path::absolute(Path::new(".").join(directory))
         .map_err(|error| StoreError::Fatal(format!("{}: {error}", directory.display())))
 }
-
-/// Locks a data directory, and opens the store of its identity.
-#[cfg(feature = "registers")]
-pub(crate) fn open_state(directory: &Path) -> Result<Box<dyn StateStore + Send>, synod_wal::WalError> {
-    let mut state = synod_wal::FileStateStore::open(directory.join("identity"))?;
-    state.check_version(VERSION)?;
-    Ok(Box::new(state))
-}

@@ -208,7 +208,8 @@ pub(crate) fn load(database: &mut Database, options: &Options) -> Result<LogSumm
         transaction.open_table(LOG)?;
         transaction.open_table(CELLS)?;
         let mut state = transaction.open_table(STATE)?;
-        if state.get("version")?.is_none() {
+        let is_new = state.get("version")?.is_none();
+        if is_new {
             state.insert("version", seal(&mut Vec::new(), b"version", &[&VERSION.to_le_bytes()]))?;
         }
         let mut summary = LogSummary::default();
@@ -226,7 +227,11 @@ pub(crate) fn load(database: &mut Database, options: &Options) -> Result<LogSumm
             }
         }
         drop(state);
-        transaction.commit()?;
+        // Even an empty commit writes new pages, and the disk may be full.
+        match is_new {
+            true => transaction.commit()?,
+            false => transaction.abort()?,
+        }
         visit_entries(database, summary.base.index.next(), LogIndex::new(u64::MAX), &mut |entry| {
             summary.push_entry((&entry).into());
             true

@@ -4,16 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use synod_tcp::Peers;
 use synod_transport::ids::{Incarnation, NodeId};
-use synod_transport::store::StoreError;
+use synod_transport::store::{StateStore, StoreError};
 use synod_transport::wire::{Reader, WireError};
+use synod_wal::{FileStateStore, WalError};
 
 use super::error::RegistersError;
 use crate::base::environment::Environment;
 use crate::storage::chown::Chown;
 use crate::storage::copies::Lineage;
-use crate::storage::identity::{Identity, absolute, open_state};
+use crate::storage::identity::{Identity, VERSION, absolute};
 
 /// The name of a record that exists once the cluster has shown that this directory lacks what the node has promised.
 const LOST: &str = "lost";
@@ -50,11 +52,11 @@ impl RegistersDirectory {
     ) -> Result<Self, RegistersError> {
         let path = absolute(path)?;
         let chown = Chown::new(&path, &["identity", DATABASE]);
-        let state = open_state(&path).map_err(|error| StoreError::Fatal(error.to_string()))?;
+        let state = Records::open(&path).map_err(|error| StoreError::Fatal(error.to_string()))?;
         if state.get(LOST)?.is_some() {
             return Err(RegistersError::Lost);
         }
-        let (identity, known) = Identity::load(state, &Environment::default(), Known::decode)?;
+        let (identity, known) = Identity::load(Box::new(state), &Environment::default(), Known::decode)?;
         let known = match known {
             None if may_create => Known { id, nodes, peers: BTreeMap::new() },
             // An empty database file counts as lost, because opening it would create a new database.
@@ -159,6 +161,27 @@ impl Known {
         let peers =
             (0..from.u64()?).map(|_| Ok((from.node()?, from.u64()?))).collect::<Result<_, WireError>>()?;
         Ok(Self { id, nodes, peers })
+    }
+}
+
+/// The files in `identity`. Each start stores its incarnation there, also on a disk without a free byte.
+struct Records(FileStateStore);
+
+impl Records {
+    fn open(directory: &Path) -> Result<Self, WalError> {
+        let mut store = FileStateStore::open(directory.join("identity"))?;
+        store.check_version(VERSION)?;
+        Ok(Self(store))
+    }
+}
+
+impl StateStore for Records {
+    fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
+        self.0.get(name)
+    }
+
+    fn set(&mut self, name: &str, value: &[u8]) -> Result<(), StoreError> {
+        self.0.set_or_overwrite(name, value)
     }
 }
 
