@@ -91,6 +91,8 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
             is_stalled: true,
             reads_like_d5204a4: true,
             cluster_name: Some("shop".to_owned()),
+            configuration: Some(7),
+            self_listed: vec!["db-0:7000".to_owned()],
             contender: None,
             restoration: Some(Restoration { cluster: [5; 16], index: 5, host: "db:7000".to_owned() }),
             stored_cluster: Some([5; 16]),

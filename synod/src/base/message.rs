@@ -243,6 +243,12 @@ pub(crate) struct Description {
     /// Set if the node's cluster was restored or recovered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restoration: Option<Restoration>,
+    /// The log index of the latest configuration that the node has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) configuration: Option<u64>,
+    /// The `host:port` of each other member that has reported [`Cause::MayCreateCluster`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) self_listed: Vec<String>,
     /// While the node starts: the cluster in its data directory, big-endian, or zero if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stored_cluster: Option<[u8; 16]>,

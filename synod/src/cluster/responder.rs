@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::bootstrap::MAX_NODES;
 use crate::base::environment::wall_time;
 use crate::base::message::takeover::{TAKEN_OVER, Takeover};
 use crate::net::endpoint::Ports;
@@ -41,6 +42,8 @@ struct State {
     stored_cluster: Option<[u8; 16]>,
     /// The other members of a cluster that has a member with this node's name, according to the latest beacon.
     members: Vec<String>,
+    /// The senders of recent beacons from the cluster in the data directory.
+    callers: Vec<String>,
 }
 
 impl BootstrapResponder {
@@ -89,6 +92,11 @@ impl BootstrapResponder {
         self.answers.lock().members.clone()
     }
 
+    /// The members of this node's own cluster that have sent a beacon since the last call.
+    pub(super) fn take_callers(&self) -> Vec<String> {
+        std::mem::take(&mut self.answers.lock().callers)
+    }
+
     pub(super) fn begin_round(&self) {
         self.answers.lock().is_outdated = false;
     }
@@ -124,6 +132,12 @@ impl Rpc for Answers {
                 return Response::Done(Bytes::new());
             }
             (Request::Beacon(_), _) if state.takeover.is_some() => return Response::Done(TAKEN_OVER.into()),
+            (Request::Beacon(it), _) if state.stored_cluster == Some(it.cluster.to_be_bytes()) => {
+                let sender = it.others.into_iter().next().filter(|it| !state.callers.contains(it));
+                state.callers.extend(sender);
+                state.callers.truncate(MAX_NODES);
+                return Response::Done(Bytes::new());
+            }
             (Request::Takeover, _) => return Response::postcard(&state.takeover),
             _ => return Response::NotDone("this node is starting".to_owned()),
         };

@@ -27,6 +27,7 @@ use crate::replica::launch::BoundNode;
 use crate::replica::peers::{PEERS, StoredPeers};
 use crate::replica::rivalry::restoration;
 use crate::storage::directory::Directory;
+use crate::storage::record::Superseded;
 use crate::storage::recovery::{are_related, is_recovered};
 
 /// The pause between two rounds.
@@ -35,6 +36,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const STARTING_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node that is still waiting after this time logs a warning, and repeats it at six times this interval.
 const WARNING_DELAY: Duration = Duration::from_secs(2);
+/// For how long a stopped node listens for its own cluster before its start fails.
+const BEACON_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The peers that may run another cluster.
 pub(super) struct Rivals {
@@ -46,8 +49,8 @@ pub(super) struct Rivals {
     /// `None` for a node with other members, which gives way to all.
     rank: Option<(Contender, u64)>,
     takeover: Option<Takeover>,
-    /// The cluster whose takeover has stopped this node.
-    successor: Option<ClusterId>,
+    /// The takeover that has stopped this node.
+    superseded: Option<Superseded>,
     peers: Vec<String>,
     /// The peers that have run another cluster before.
     known: Vec<String>,
@@ -87,7 +90,7 @@ impl Rivals {
             tolerated: None,
             rank: None,
             takeover: None,
-            successor: None,
+            superseded: None,
             peers: known.clone(),
             known,
             required: Vec::new(),
@@ -95,11 +98,12 @@ impl Rivals {
         // A cluster that has shrunk to one node may still list former hosts, whatever those run today.
         let had_peers = directory.record.initial_cluster()?.is_some_and(|it| it.founders.len() > 1);
         if had_peers || directory.alone_since()?.is_none() {
-            let superseded = directory.record.superseded()?;
-            rivals.successor = superseded.as_ref().map(|it| ClusterId(u128::from_be_bytes(it.by)));
+            rivals.superseded = directory.record.superseded()?;
             // Otherwise this cluster would serve again whenever the other one is down or cut off. An operator
             // says that the restored host is gone with a new list that leaves it out.
-            let host = superseded
+            let host = rivals
+                .superseded
+                .as_ref()
                 .filter(|it| it.list == listed || listed.is_empty())
                 .and(rivals.known.first().cloned());
             rivals.required = listed.into_iter().chain(host).collect();
@@ -129,6 +133,44 @@ impl Rivals {
     /// Returns a rival with the members of its cluster, or `None` once the node may start. After the responder
     /// is dropped, the node must close connections or answer as a member.
     pub(super) async fn find(
+        &self,
+        bound: &BoundNode,
+        responder: &BootstrapResponder,
+        progress: &Progress,
+    ) -> Option<(String, Vec<String>)> {
+        let search = self.search(bound, responder, progress);
+        let Some(stop) = &self.superseded else { return search.await };
+        let refusal = async {
+            let rival = search.await?;
+            sleep(BEACON_TIMEOUT).await;
+            Some(rival)
+        };
+        tokio::select! {
+            biased;
+            () = self.await_refutation(bound, responder, stop) => None,
+            rival = refusal => rival,
+        }
+    }
+
+    /// Returns once a member with a later configuration says that the takeover has replaced no member. This
+    /// node had missed that host's removal.
+    async fn await_refutation(&self, bound: &BoundNode, responder: &BootstrapResponder, stop: &Superseded) {
+        let refutes = async |member: String| {
+            let mut probe = Probe::new(&bound.endpoint.ports().network, Target::parse(&member).ok()?);
+            let configuration = probe.ask(Request::DESCRIBE).await.ok()?.configuration?;
+            let judge = Request::Judge { takeover: Box::new(stop.by.clone()), is_final: false };
+            let is_refused = matches!(probe.request(judge).await, Ok(Response::Refused(_)));
+            Some(is_refused && configuration > stop.configuration && probe.cluster()?.0 == self.cluster)
+        };
+        while !join_all(responder.take_callers().into_iter().map(refutes)).await.contains(&Some(true)) {
+            sleep(PAUSE).await;
+        }
+        tracing::info!(
+            "the restore that has stopped this node has replaced no current member, so the node starts"
+        );
+    }
+
+    async fn search(
         &self,
         bound: &BoundNode,
         responder: &BootstrapResponder,
@@ -251,7 +293,9 @@ impl Rivals {
                 Err(unsent) => return Found::Starting(unsent.why),
             }
         }
-        let is_rival = match (self.rank, self.successor) {
+        let successor =
+            self.superseded.as_ref().map(|it| ClusterId(u128::from_be_bytes(it.by.restoration.cluster)));
+        let is_rival = match (self.rank, successor) {
             // This node has no writes to lose yet, and its list says that the peer belongs to its cluster.
             (Some((Contender::Restored, _)), _) => true,
             (None, Some(successor)) => successor == other || are_related(successor, other),

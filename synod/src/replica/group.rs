@@ -260,6 +260,8 @@ impl DefaultReplica {
             is_stalled: !health.stalled.is_empty(),
             health: Some(health),
             restoration: self.rivalry.restoration.borrow().clone(),
+            configuration: Some(self.changes.version().index.get()),
+            self_listed: self.self_listed(),
             stored_cluster: None,
             caller_moved_to: self.changes.names.moved_to(StoreId(caller)),
             contender: None,

@@ -203,6 +203,7 @@ impl BoundNode {
             let rivalry = Rivalry {
                 network,
                 restoration: watch::Sender::new(rivalry::restoration(&mut directory, host, &list)?),
+                self_listed: watch::Sender::new(directory.record.self_listed()?),
                 undone: directory.record.superseded()?,
                 encounters: watch::Sender::default(),
                 accepted: watch::Sender::default(),

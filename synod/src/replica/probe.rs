@@ -44,9 +44,7 @@ pub(crate) async fn round(group: &DefaultReplica, router: &Router) {
         let response = router.request_to(target, request.clone()).await;
         group.versions.learn(&group.changes, target, &response);
         let Response::Description(peer) = response else { return None };
-        if peer.restoration.is_some() && group.rivalry.restoration.borrow().is_none() {
-            group.rivalry.restoration.send_replace(peer.restoration);
-        }
+        group.remember(&peer);
         let members = group.members();
         if let Some((id, _)) =
             members.iter().find(|(_, it)| it.store.0 == peer.store && it.store != group.store)

@@ -69,9 +69,10 @@ pub(super) async fn run(group: Arc<DefaultReplica>, router: Router, record: Shar
 type Rival = (Vec<String>, Option<Superseded>);
 
 fn superseded(group: &DefaultReplica, (takeover, member): (Takeover, NodeId)) -> Rival {
+    let (member, configuration) = (member.get(), group.changes.version().index.get());
     (
-        takeover.members,
-        Some(Superseded { by: takeover.restoration.cluster, member: member.get(), list: group.list.clone() }),
+        takeover.members.clone(),
+        Some(Superseded { by: takeover, member, configuration, list: group.list.clone() }),
     )
 }
 
@@ -139,13 +140,12 @@ async fn accept_takeover(
     Some((takeover, replaced))
 }
 
-/// Finds the cluster that this host has founded before it lost its data, with the same name and list.
+/// Finds the cluster in which this host was a member before it lost its data, with the same name and list.
 async fn find_original(group: &DefaultReplica, peer: &mut Probe) -> Option<Rival> {
     let (other, own) = (peer.ask(Request::DESCRIBE).await.ok()?, group.advertised().pop()?);
     let Stage::Member { initial_cluster, .. } = other.stage else { return None };
-    // A cluster that was restored, or created without a list, doesn't know its founders.
-    let has_same_list =
-        initial_cluster.is_none_or(|it| it.lone_founder().is_some_and(|it| is_same(&it, &own)));
+    let founder = initial_cluster.and_then(|it| it.lone_founder());
+    let has_same_list = founder.iter().chain(&other.self_listed).any(|it| is_same(it, &own));
     let mut members = peer.cluster()?.1;
     let is_original = includes(&members, &own)
         && has_same_list

@@ -15,10 +15,11 @@
 //! | `rebuilt` | the differences for which replicas were rebuilt |
 //! | `address`, `names`, `peers`, `versions` | the node's last address, and the members' host names, addresses and programs |
 //! | `restoration`, `rivals`, `superseded` | where this cluster was restored or recovered, and which cluster has stopped this node |
+//! | `self-listed` | the members whose list for `bootstrap` names only themselves |
 //!
 //! The node learns the records in the last three rows again, so it treats a damaged one as missing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -31,7 +32,7 @@ use synod_transport::store::{StateStore, StoreError};
 
 use super::identity::{Identity, encode};
 use crate::base::environment::Environment;
-use crate::base::message::takeover::Restoration;
+use crate::base::message::takeover::{Restoration, Takeover};
 use crate::net::rpc::InitialCluster;
 
 /// Contains the id of a store that peers have refused as outdated. Recovery chooses a new id.
@@ -44,6 +45,7 @@ const NAMES: &str = "names";
 const ADDRESS: &str = "address";
 const RIVALS: &str = "rivals";
 const RESTORATION: &str = "restoration";
+const SELF_LISTED: &str = "self-listed";
 const SUPERSEDED: &str = "superseded";
 const DATABASE: &str = "database";
 const LEGACY: &str = "legacy";
@@ -75,10 +77,11 @@ pub(crate) struct Joining {
 /// A restore or a recovery that has stopped this node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Superseded {
-    /// The id of the new cluster, big-endian.
-    pub(crate) by: [u8; 16],
+    pub(crate) by: Takeover,
     /// The id of the member that it has replaced.
     pub(crate) member: u64,
+    /// The log index of the configuration in which this node has found that member.
+    pub(crate) configuration: u64,
     /// This node's list for `bootstrap` at that time.
     pub(crate) list: Vec<String>,
 }
@@ -220,6 +223,15 @@ impl NodeRecord {
 
     pub(crate) fn set_restoration(&mut self, restoration: Option<&Restoration>) -> Result<(), StoreError> {
         self.set(RESTORATION, restoration)
+    }
+
+    /// The data directories of the members whose list for `bootstrap` names only themselves.
+    pub(crate) fn self_listed(&self) -> Result<BTreeSet<u64>, StoreError> {
+        self.identity.get(SELF_LISTED).map(Option::unwrap_or_default)
+    }
+
+    pub(crate) fn set_self_listed(&mut self, stores: &BTreeSet<u64>) -> Result<(), StoreError> {
+        self.set(SELF_LISTED, Some(stores).filter(|stores| !stores.is_empty()))
     }
 
     pub(crate) fn superseded(&self) -> Result<Option<Superseded>, StoreError> {

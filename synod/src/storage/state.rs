@@ -14,8 +14,17 @@ use super::scrub::Scrub;
 use crate::storage::identity::VERSION;
 
 /// Records that a node learns again from its peers. If one is damaged, it counts as missing.
-const HINTS: [&str; 8] =
-    ["address", "names", "peers", "rebuilt", "restoration", "rivals", "superseded", "versions"];
+const HINTS: [&str; 9] = [
+    "address",
+    "names",
+    "peers",
+    "rebuilt",
+    "restoration",
+    "rivals",
+    "self-listed",
+    "superseded",
+    "versions",
+];
 
 /// What a node creates in its data directory: see [`directory`](super::directory).
 const ENTRIES: [&str; 7] =

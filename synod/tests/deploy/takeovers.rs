@@ -5,7 +5,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use synod::{NodeBuilder, Protocol, Start};
 
-use super::hosts::{Host, PEERS, Starting, assert_formed, assert_refused, assert_waiting, members, running};
+use super::hosts::{
+    FIRST, Host, PEERS, Starting, assert_formed, assert_refused, assert_waiting, members, running,
+};
 use super::restores::{backed_up, restore};
 use super::{PROTOCOLS, Sum, SumNode, Total, assert_says, pass, soon};
 
@@ -208,6 +210,51 @@ async fn a_trial_on_a_replaced_host_spares_a_node_that_returns_while_another_is_
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
+async fn a_node_that_took_a_trial_for_a_takeover_returns_once_its_cluster_reaches_it() {
+    for (protocol, trial_ends) in PROTOCOLS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let (mut hosts, nodes, directory) = backed_up(protocol).await;
+        hosts.push(hosts[0].another(3));
+        hosts[0].crash();
+        let fourth = soon(named(&hosts[3]).bootstrap(PEERS)).await.unwrap();
+        fourth.admin().replace(nodes[2].identity().id.get(), fourth.identity().id.get()).await.unwrap();
+        restore(&mut hosts[2..3], &directory).await;
+        let trial = soon(hosts[2].builder().bootstrap(["db-2:7000"])).await.unwrap();
+
+        // To the returning node, this looks exactly like a restore after the loss of both other hosts.
+        hosts[1].crash();
+        hosts[3].network.isolate();
+        assert_stopped(&running([hosts[0].bootstrap()]).await).await;
+        assert_refused(soon(hosts[0].bootstrap()).await.unwrap());
+        assert_eq!(trial.call(&2).await, Ok(7));
+        if trial_ends {
+            hosts[2].crash();
+        }
+        hosts[3].network.heal();
+        pass(MEETING).await;
+        let returned = running([hosts[0].bootstrap()]).await;
+        pass(MEETING).await;
+        assert_eq!(returned[0].call(&1).await, Ok(6));
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_member_that_never_knew_the_replaced_one_restarts_no_stopped_node() {
+    let (mut hosts, old, directory) = backed_up(Protocol::Raft).await;
+    hosts.push(hosts[0].another(3));
+    hosts[2].crash();
+    let _fourth = soon(named(&hosts[3]).bootstrap(PEERS)).await.unwrap();
+    pass(MEETING).await;
+    restore(&mut hosts[3..], &directory).await;
+    let _restored = soon(named(&hosts[3]).bootstrap(["db-3:7000"])).await.unwrap();
+    assert_stopped(&old[..2]).await;
+    let _outdated = running([hosts[2].bootstrap()]).await;
+    pass(MEETING).await;
+    assert_refused(soon(hosts[0].bootstrap()).await.unwrap());
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
 async fn a_single_node_with_another_cluster_name_serves_at_the_address_of_a_dead_member() {
     for (is_restored, starts_unseen) in [(false, true), (false, false), (true, false)] {
         let (mut hosts, nodes, directory) = backed_up(Protocol::Raft).await;
@@ -237,6 +284,31 @@ async fn a_single_node_without_a_name_serves_at_the_address_of_a_member_that_had
     hosts[2].network.heal();
     pass(MEETING).await;
     assert_eq!(single.call(&100).await, Ok(100));
+}
+
+/// A restored cluster doesn't know from which list it was created.
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_single_node_stops_only_if_the_dead_member_had_its_list() {
+    for (list, is_stranger) in [(PEERS.to_vec(), true), (FIRST.to_vec(), false)] {
+        let (mut hosts, _, directory) = backed_up(Protocol::Raft).await;
+        hosts.iter_mut().for_each(Host::wipe);
+        restore(&mut hosts[..1], &directory).await;
+        let _first = soon(hosts[0].builder().bootstrap(list)).await.unwrap();
+        let _others = running(hosts[1..].iter().map(Host::bootstrap)).await;
+        pass(MEETING).await;
+
+        hosts.iter_mut().for_each(Host::crash);
+        hosts[0].wipe();
+        let single = soon(hosts[0].builder().bootstrap(FIRST)).await.unwrap();
+        let others = running(hosts[1..].iter().map(Host::bootstrap)).await;
+        pass(MEETING).await;
+        match is_stranger {
+            true => assert_eq!(single.call(&100).await, Ok(100)),
+            false => assert_stopped(&[single]).await,
+        }
+        assert_eq!(others[0].call(&1).await, Ok(6));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,7 @@
 //! The rule for two clusters that meet, and a node's answers to the other one. `synod/spec/Rivalry.tla`
 //! specifies the rule, and [`rivalry`](crate::replica::rivalry) acts on it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,8 +12,9 @@ use tokio::sync::watch;
 
 use super::DefaultReplica;
 use crate::address::{includes, is_same};
+use crate::base::message::health::Cause;
 use crate::base::message::takeover::{Claim, Restoration, TAKEN_OVER, Takeover, is_named_apart};
-use crate::net::rpc::{Beacon, Probe, Request, Response, Target};
+use crate::net::rpc::{Beacon, Description, Probe, Request, Response, Target};
 use crate::storage::record::Superseded;
 use crate::storage::recovery::are_related;
 
@@ -24,6 +26,9 @@ pub(crate) struct Rivalry {
     pub(crate) network: Arc<dyn Network>,
     /// How this node's cluster began, if it was restored or recovered.
     pub(crate) restoration: watch::Sender<Option<Restoration>>,
+    /// The data directories of the members whose list names only themselves. Such a host would create another
+    /// cluster after losing its data.
+    pub(crate) self_listed: watch::Sender<BTreeSet<u64>>,
     /// The takeover that has stopped this node before, and that the operator has undone.
     pub(crate) undone: Option<Superseded>,
     /// The `host:port` of nodes that run another cluster, and that nobody has examined yet.
@@ -43,6 +48,26 @@ impl Rivalry {
 }
 
 impl DefaultReplica {
+    /// Keeps what a member says about itself for the time when another cluster answers at its address.
+    pub(crate) fn remember(&self, peer: &Description) {
+        if peer.restoration.is_some() && self.rivalry.restoration.borrow().is_none() {
+            self.rivalry.restoration.send_replace(peer.restoration.clone());
+        }
+        let Some(health) = &peer.health else { return };
+        self.rivalry.self_listed.send_if_modified(|stores| {
+            match health.causes.contains(&Cause::MayCreateCluster) {
+                true => stores.insert(peer.store),
+                false => stores.remove(&peer.store),
+            }
+        });
+    }
+
+    pub(super) fn self_listed(&self) -> Vec<String> {
+        let (members, stores) = (self.members(), self.rivalry.self_listed.borrow().clone());
+        let listed = members.iter().filter(|(_, it)| stores.contains(&it.store.0));
+        listed.map(|(_, it)| self.changes.advertised(it)).collect()
+    }
+
     /// The current member that a restore or a recovery has replaced. `None` if that cluster is a stranger.
     pub(crate) fn replaced_by(&self, other: &Takeover) -> Option<NodeId> {
         let Restoration { cluster, index, .. } = other.restoration;
@@ -53,8 +78,11 @@ impl DefaultReplica {
                 || is_same(&other.restoration.host, &it.address.to_string())
         };
         let member = members.iter().filter(|(_, it)| is_replaced(it)).map(|it| it.0).max()?;
-        let has_joined_since =
-            self.rivalry.undone.as_ref().is_some_and(|it| it.by == cluster && it.member != member.get());
+        let has_joined_since = self
+            .rivalry
+            .undone
+            .as_ref()
+            .is_some_and(|it| it.by.restoration.cluster == cluster && it.member != member.get());
         let is_later = index > self.changes.version().index.get();
         let own = (self.identity.cluster, self.cluster_name.as_deref());
         (is_later
