@@ -78,6 +78,22 @@ fn a_date_that_stays_ahead_is_followed_after_ten_seconds() {
 }
 
 #[test]
+fn a_second_step_has_to_last_for_ten_seconds_itself() {
+    for second in [DAY, HOUR / 2] {
+        let mut host = Host::new();
+        host.source.set(NOW + HOUR);
+        assert_eq!(host.stamp(), NOW);
+        host.source.advance(9 * SECOND);
+        host.source.set(NOW + second);
+        // This is beyond the ceiling, so the next stamp waits for the keeper.
+        host.source.advance(3 * SECOND);
+        assert_eq!(host.stamp(), NOW + 12 * SECOND);
+        host.source.advance(10 * SECOND);
+        until(|| host.clock.now().unwrap().physical() == NOW + second + 13 * SECOND);
+    }
+}
+
+#[test]
 fn a_suspension_and_a_short_step_are_followed_at_once() {
     let mut host = Host::new();
     host.source.advance(DAY);

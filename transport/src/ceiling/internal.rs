@@ -48,7 +48,8 @@ impl Hold {
 pub(super) struct StepFilter {
     /// The last reading that was followed and that wasn't far behind the values.
     trusted: Option<Reading>,
-    held_since: Option<Instant>,
+    /// The first reading of the date that is in doubt.
+    doubted: Option<Reading>,
 }
 
 /// Times since 1970 to compare the wall clock with.
@@ -68,6 +69,13 @@ struct Reading {
     monotonic: Instant,
 }
 
+impl Reading {
+    /// What the wall clock shows at a later time, unless it is stepped.
+    fn wall_at(self, now: Instant) -> Duration {
+        self.wall.saturating_add(now.since(self.monotonic))
+    }
+}
+
 impl StepFilter {
     /// Reads the clock, begins or ends the hold, and returns the time that the ceiling may follow.
     pub(super) fn read(&mut self, hold: &Hold, clock: &dyn TimeSource, known: &Landmarks) -> Duration {
@@ -75,10 +83,12 @@ impl StepFilter {
         let (monotonic, wall, now) = (clock.monotonic(), clock.wall(), clock.monotonic());
         // Without a monotonic clock, as with `from_fn`, a step can't be told from a pause.
         if let Some(trusted) = self.trusted.filter(|_| now != Instant::ZERO) {
-            let expected = trusted.wall.saturating_add(now.since(trusted.monotonic));
+            let expected = trusted.wall_at(now);
             if wall > expected.max(known.wanted).saturating_add(TOLERANCE) {
-                let held_for = now.since(*self.held_since.get_or_insert(now));
-                if held_for < TOLERANCE || wall >= known.end {
+                // After a further step, the time that the previous date has lasted says nothing.
+                self.doubted.take_if(|first| first.wall_at(now).abs_diff(wall) > TOLERANCE);
+                let first = self.doubted.get_or_insert(Reading { wall, monotonic });
+                if now.since(first.monotonic) < TOLERANCE || wall >= known.end {
                     hold.begin(trusted);
                     return expected;
                 }
@@ -88,7 +98,7 @@ impl StepFilter {
         if wall.saturating_add(TOLERANCE) >= known.reached {
             self.trusted = Some(Reading { wall, monotonic });
         }
-        self.held_since = None;
+        self.doubted = None;
         hold.end();
         wall
     }
