@@ -130,6 +130,15 @@ fn only_a_peer_that_has_left_the_old_date_confirms_the_new_one() {
 }
 
 #[test]
+fn a_peer_that_is_a_few_seconds_ahead_does_not_confirm_a_new_date() {
+    let mut host = Host::new();
+    host.source.set(NOW + DAY);
+    assert_eq!(host.clock.recv(stamp(NOW + 3 * SECOND, 0)), Ok(stamp(NOW + 3 * SECOND, 1)));
+    host.clock.observe(stamp(NOW + 5 * SECOND, 0)).unwrap();
+    assert_eq!(host.stamp(), NOW + 5 * SECOND);
+}
+
+#[test]
 fn stamps_go_on_while_the_date_is_behind_and_follow_its_correction_at_once() {
     for wrong in [NOW - DAY, 0] {
         let mut host = Host::new();

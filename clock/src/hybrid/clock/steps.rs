@@ -26,12 +26,18 @@ impl<P: TimeSource, L: Resolution> HybridClock<P, L> {
         // The first reading that fits is kept, because a hold may end before the next one.
         let found = Cell::new(None);
         let is_decided = || {
-            // A peer that has left the old date confirms the new one.
+            // A hold may begin or end meanwhile, so look for one on both sides of the reading.
+            let (before, trusted, after) = (self.held(), self.read_trusted(), self.held());
             let reach = self.limits.offset.max(L::packed(NEAR));
-            if self.held().is_some_and(|held| floor.saturating_sub(held) > reach) {
+            let ahead = before.or(after).map_or(0, |held| floor.saturating_sub(held));
+            if ahead > reach.max(self.limits.lead / 2) {
+                // A peer that has left the old date confirms the new one.
                 self.demand.stamp.fetch_max(wall, Ordering::Relaxed);
+            } else if ahead > reach && !fits(floor.saturating_add(1)) {
+                // The old date may just be slow. With any window, the keeper can cover half the lead.
+                self.demand.stamp.fetch_max(floor, Ordering::Relaxed);
             } else if found.get().is_none() {
-                found.set(self.read_trusted().ok().filter(|wall| fits(*wall)));
+                found.set(trusted.ok().filter(|wall| fits(*wall)));
             }
             found.get().is_some()
         };
