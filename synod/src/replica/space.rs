@@ -17,7 +17,7 @@ use crate::base::error::StartError;
 use crate::net::rpc::Response;
 
 /// `synod-sqlite` lets any command change 32 pages, and allows for three copies of each.
-const SQL_COMMAND_BYTES: u64 = 384 << 10;
+pub(super) const SQL_COMMAND_BYTES: u64 = 384 << 10;
 
 /// Which members have full disks, and which writes this node refuses as a result. [`upkeep`](super::upkeep) keeps it up to date.
 #[derive(Default)]

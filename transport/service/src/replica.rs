@@ -30,7 +30,6 @@ use crate::query::Queries;
 use crate::reply::{Reply, fenced, read_outcome};
 use crate::request::{Call, FIRST_NUMBER, Request};
 use crate::sessions::Sessions;
-use crate::settings::Settings;
 use crate::snapshot_head::{Notes, format_note, freeze, read_notes};
 use crate::state::Note;
 use crate::watch::Watch;
@@ -380,8 +379,8 @@ impl<A: App> Replica<A> {
                 false => replies.extend([const { Bytes::new() }]),
             }
             self.last = entry.position.index.get();
-            if A::IS_SQL_APP && self.app().logged_settings().is_some_and(Settings::need_commit) {
-                self.commit_changes()?;
+            if A::IS_SQL_APP && self.needs_commit() {
+                self.commit_batch()?;
             }
         }
         if outcome.capacity() <= REPLY_BYTES {

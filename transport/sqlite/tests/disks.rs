@@ -9,6 +9,8 @@ use synod::testing::MemoryNetwork;
 use synod::{App, CallError, Client, DataDirectory, LockTable, Node, Protocol, Replica};
 use synod_kit::output;
 use synod_sqlite::rusqlite::{Connection, OpenFlags};
+use synod_transport::ids::Position;
+use synod_transport::log::{Entry, EntryKind};
 use synod_transport::service::Service as _;
 
 use crate::container::{is_inside, take_each_byte};
@@ -443,5 +445,44 @@ async fn a_new_node_that_was_refused_for_lack_of_space_starts_once_there_is_room
         for node in &nodes {
             node.stop().await;
         }
+    }
+}
+
+#[synod_slow::slow]
+#[test]
+fn only_sql_and_too_many_other_changes_stall_a_replica_without_a_free_byte() {
+    if !is_inside() {
+        return;
+    }
+    let open_sessions = |rig: &mut Rig<Plain>, count| {
+        let entry = |index| Entry {
+            position: Position::new(1, index),
+            kind: EntryKind::Command,
+            payload: vec![0].into(),
+        };
+        let entries = Vec::from_iter((rig.replica.last() + 1..).take(count).map(entry));
+        rig.replica.apply(&entries, &mut Vec::new())
+    };
+    for (disk, has_sql) in [("/dev/shm/0", true), ("/dev/shm/1", false)] {
+        let mut rig = Rig::<Plain>::open(app(), tempfile::tempdir_in(disk).unwrap()).unwrap();
+        // On a tight disk, this command leaves a checkpoint due, so that each entry gets a commit of its own.
+        rig.free_bytes = Some(0);
+        rig.run("WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 10) INSERT INTO t (v) SELECT i FROM n");
+        rig.outsider().query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(())).unwrap();
+        let ballast = Path::new(disk).join("ballast");
+        take_each_byte(&ballast);
+        open_sessions(&mut rig, 3).unwrap();
+        rig.apply(rig.replica.check().into()).unwrap();
+        assert_eq!((rig.replica.session_count(), rig.query("SELECT count(*) FROM t")), (3, "10".to_owned()));
+
+        let stall = match has_sql {
+            true => rig.batch(&[script(&["DELETE FROM t WHERE v = 1"])]).1.unwrap(),
+            false => open_sessions(&mut rig, 140_000).unwrap_err().to_string(),
+        };
+        assert!(stall.contains("full"), "{stall}");
+        std::fs::remove_file(ballast).unwrap();
+        open_sessions(&mut rig, 1).unwrap();
+        let before = rig.snapshot();
+        assert!(rig.restart::<Plain>().unwrap().snapshot() == before);
     }
 }

@@ -15,7 +15,7 @@ use crate::base::message::health::{Cause, DEFAULT_GROUP};
 use crate::base::metrics::{DISK_AVAILABLE, DISK_FULL, DISK_SIZE, QUARANTINED, SCRUB_BYTES, SCRUB_PASSES};
 use crate::replica::group::DefaultReplica;
 use crate::replica::reports::Depth;
-use crate::replica::space::Limit;
+use crate::replica::space::{Limit, SQL_COMMAND_BYTES};
 use crate::storage::record::SharedRecord;
 use crate::storage::{Location, Monitor, Volume};
 
@@ -48,7 +48,8 @@ pub(super) async fn measure(upkeep: &DiskUpkeep, record: &SharedRecord) {
         let parts = [reserve, margin, upkeep.monitor.snapshot_room(), group.space.group_snapshot_room()];
         // A snapshot may take its room at any time, but not the reserve.
         let snapshots = upkeep.monitor.snapshot_room().saturating_add(group.space.group_snapshot_room());
-        let free_bytes = available.saturating_sub(snapshots).max(available.min(reserve));
+        let free_bytes =
+            available.saturating_sub(snapshots).max(available.min(reserve.max(SQL_COMMAND_BYTES)));
         group.space.set_free_bytes(if size > 0 { free_bytes } else { u64::MAX });
         let (available, needed) = (u128::from(available), parts.into_iter().map(u128::from).sum::<u128>());
         // A file system of size zero doesn't report its space.

@@ -6,6 +6,7 @@ use synod_transport::store::StoreError;
 
 use super::Replica;
 use crate::app::App;
+use crate::settings::Settings;
 use crate::state::Note;
 
 /// How many bytes of notes can wait for a full disk. Each batch tries to write all of them.
@@ -21,6 +22,12 @@ impl<A: App> Replica<A> {
     /// and the catalog go on. An SQL application doesn't sync its commits, so the log has these entries anyway.
     pub(super) fn commit_batch(&mut self) -> Result<(), StoreError> {
         self.commit(A::IS_SQL_APP && !self.executor.has_uncommitted())
+    }
+
+    /// Whether an SQL application wants a commit before the end of the batch.
+    pub(super) fn needs_commit(&self) -> bool {
+        let is_deferring = !self.unsaved.is_empty() && !self.executor.has_uncommitted();
+        !is_deferring && self.app().logged_settings().is_some_and(Settings::need_commit)
     }
 
     pub(super) fn take_changes(&mut self) -> Result<(), StoreError> {

@@ -45,7 +45,7 @@ impl<A: App> Replica<A> {
         self.digests().set_conclusive(self.app().is_canonical());
         self.digests().compare(leader);
         // Commit first, because a snapshot of a database contains only committed changes.
-        self.commit_changes()?;
+        self.commit_batch()?;
         if !self.digests().is_busy() {
             self.digests().compute(index, A::VERSION, self.app().freeze_fingerprint());
         }
