@@ -116,7 +116,10 @@ TheDecisionWins == \A old \in Clusters, new \in Clusters \ Release5 :
 Stopped == {h \in Hosts : node[h].lostTo # None}
 Winner(h) == node[host[node[h].lostTo]]
 IsReplaced(h) == host[node[h].lostTo] \in members[node[h].cluster]
-StaysStopped == \A h \in Stopped : Winner(h).cluster = node[h].lostTo /\ IsReplaced(h) => ~ENABLED Start(h)
+(* A node that has missed both the removal and the return of the replaced host can be started by one that has missed
+   only the return. Such nodes have no quorum, because a quorum has committed that return. *)
+IsFarBehind(h) == MayMissSeveral /\ changes - node[h].version > 1
+StaysStopped == \A h \in Stopped : Winner(h).cluster = node[h].lostTo /\ IsReplaced(h) /\ ~IsFarBehind(h) => ~ENABLED Start(h)
 MistakesAreUndone == \A h \in Stopped :
     LET own == node[h].cluster
     IN  h \in members[own] /\ ~IsReplaced(h) /\ (\E g \in Running(own) : node[g].version = changes) => ENABLED Start(h)

@@ -144,8 +144,10 @@ async fn accept_takeover(
 async fn find_original(group: &DefaultReplica, peer: &mut Probe) -> Option<Rival> {
     let (other, own) = (peer.ask(Request::DESCRIBE).await.ok()?, group.advertised().pop()?);
     let Stage::Member { initial_cluster, .. } = other.stage else { return None };
+    // Release 5a67fd69 stores no member's list, and relies on this node to stop.
+    let cannot_tell = initial_cluster.is_none() && other.configuration.is_none();
     let founder = initial_cluster.and_then(|it| it.lone_founder());
-    let has_same_list = founder.iter().chain(&other.self_listed).any(|it| is_same(it, &own));
+    let has_same_list = cannot_tell || founder.iter().chain(&other.self_listed).any(|it| is_same(it, &own));
     let mut members = peer.cluster()?.1;
     let is_original = includes(&members, &own)
         && has_same_list

@@ -184,21 +184,28 @@ async fn a_trial_on_the_host_of_a_removed_member_stops_not_even_a_node_that_has_
     assert_eq!((learner.call(&1).await, trial.call(&2).await), (Ok(6), Ok(7)));
 }
 
+/// Host 3 has replaced host 2 while host 0 was down. Returns the cluster's nodes, and the trial on host 2.
+async fn trial_after_a_missed_replacement(protocol: Protocol) -> (Vec<Host>, Vec<SumNode>, SumNode) {
+    let (mut hosts, mut nodes, directory) = backed_up(protocol).await;
+    hosts.push(hosts[0].another(3));
+    hosts[0].crash();
+    let fourth = soon(named(&hosts[3]).bootstrap(PEERS)).await.unwrap();
+    fourth.admin().replace(nodes[2].identity().id.get(), fourth.identity().id.get()).await.unwrap();
+    restore(&mut hosts[2..3], &directory).await;
+    let trial = soon(hosts[2].builder().bootstrap(["db-2:7000"])).await.unwrap();
+
+    // The returning node meets the trial first, and the only voter that it knows is silent.
+    hosts[1].crash();
+    hosts[3].network.isolate();
+    nodes.push(fourth);
+    (hosts, nodes, trial)
+}
+
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_trial_on_a_replaced_host_spares_a_node_that_returns_while_another_is_down() {
     for protocol in PROTOCOLS {
-        let (mut hosts, nodes, directory) = backed_up(protocol).await;
-        hosts.push(hosts[0].another(3));
-        hosts[0].crash();
-        let fourth = soon(named(&hosts[3]).bootstrap(PEERS)).await.unwrap();
-        fourth.admin().replace(nodes[2].identity().id.get(), fourth.identity().id.get()).await.unwrap();
-        restore(&mut hosts[2..3], &directory).await;
-        let trial = soon(hosts[2].builder().bootstrap(["db-2:7000"])).await.unwrap();
-
-        // The returning node meets the trial first, and the only voter that it knows is silent.
-        hosts[1].crash();
-        hosts[3].network.isolate();
+        let (hosts, _nodes, trial) = trial_after_a_missed_replacement(protocol).await;
         let returning = hosts[0].bootstrap();
         pass(Duration::from_secs(2)).await;
         hosts[3].network.heal();
@@ -212,17 +219,8 @@ async fn a_trial_on_a_replaced_host_spares_a_node_that_returns_while_another_is_
 #[tokio::test(start_paused = true)]
 async fn a_node_that_took_a_trial_for_a_takeover_returns_once_its_cluster_reaches_it() {
     for (protocol, trial_ends) in PROTOCOLS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
-        let (mut hosts, nodes, directory) = backed_up(protocol).await;
-        hosts.push(hosts[0].another(3));
-        hosts[0].crash();
-        let fourth = soon(named(&hosts[3]).bootstrap(PEERS)).await.unwrap();
-        fourth.admin().replace(nodes[2].identity().id.get(), fourth.identity().id.get()).await.unwrap();
-        restore(&mut hosts[2..3], &directory).await;
-        let trial = soon(hosts[2].builder().bootstrap(["db-2:7000"])).await.unwrap();
-
+        let (mut hosts, _nodes, trial) = trial_after_a_missed_replacement(protocol).await;
         // To the returning node, this looks exactly like a restore after the loss of both other hosts.
-        hosts[1].crash();
-        hosts[3].network.isolate();
         assert_stopped(&running([hosts[0].bootstrap()]).await).await;
         assert_refused(soon(hosts[0].bootstrap()).await.unwrap());
         assert_eq!(trial.call(&2).await, Ok(7));
