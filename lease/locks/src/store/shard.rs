@@ -11,6 +11,7 @@ use synod_lease::cas::{Moment, Observer};
 use synod_lease::holder::Reading;
 use synod_lease::table::{Id, Operation};
 use tokio::sync::{Notify, oneshot};
+use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use super::interface::{LockStore, MAX_RESERVATION, Stored, in_time};
@@ -168,6 +169,18 @@ impl Shard {
         Ok(Some(plan.outcomes))
     }
 
+    /// The waiters that have become due during a batch need no read of their own.
+    fn answer_polls(&self) {
+        let mut inbox = lock(&self.inbox);
+        for pending in std::mem::take(&mut inbox.requests) {
+            match pending.request.action {
+                // The caller may have left.
+                Action::Poll => drop(pending.answer.send(Ok(Ok(None)))),
+                _ => inbox.requests.push_back(pending),
+            }
+        }
+    }
+
     async fn read(&self) -> Result<Read, LockError> {
         let sent = clock::read();
         let stored = in_time(self.store.read(self.key)).await?;
@@ -229,6 +242,10 @@ struct Task {
 
 impl Task {
     async fn run(mut self) {
+        // A release wakes both its caller and the next holder. Let their requests share a swap.
+        if !lock(&self.shard.known).queues.is_empty() {
+            yield_now().await;
+        }
         let mut conflicts = None;
         while self.refill() {
             let batch = Vec::from_iter(self.batch.iter().map(|pending| &*pending.request));
@@ -239,7 +256,10 @@ impl Task {
             };
             let answers = match attempt {
                 Ok(None) => continue,
-                Ok(Some(outcomes)) => outcomes.into_iter().map(Ok).collect(),
+                Ok(Some(outcomes)) => {
+                    self.shard.answer_polls();
+                    outcomes.into_iter().map(Ok).collect()
+                }
                 Err(error) => {
                     conflicts = None;
                     vec![Err(error); batch.len()]
