@@ -4,6 +4,8 @@ use std::process::Command;
 
 use synod::LockError;
 use synod::lock_store::{Postgres, Redis};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::judge::soon;
 use crate::server::{Kind, Server};
@@ -105,6 +107,30 @@ async fn sslmode_means_what_it_means_to_libpq() {
 
     serve(&mut server, "legacy", "hostssl all all all trust\n").await;
     check(&server, "synod@127.0.0.1", "sslmode=require", true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_prefer_goes_on_in_plaintext_after_a_broken_handshake() {
+    const SSL_REQUEST: u64 = 8 << 32 | 0x04d2_162f;
+    let server = soon(Server::new(Kind::Postgres, &[])).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (url, address) = (server.kind.url(listener.local_addr().unwrap()), server.address);
+    tokio::spawn(async move {
+        loop {
+            let mut client = listener.accept().await.unwrap().0;
+            match client.read_u64().await.unwrap() {
+                SSL_REQUEST => client.write_u8(b'S').await.unwrap(),
+                start => {
+                    let mut server = TcpStream::connect(address).await.unwrap();
+                    server.write_u64(start).await.unwrap();
+                    return copy_bidirectional(&mut client, &mut server).await;
+                }
+            }
+        }
+    });
+    let refusal = soon(Postgres::connect(&format!("{url}?sslmode=require"))).await.unwrap_err();
+    assert!(matches!(refusal, LockError::Unavailable(_)), "{refusal}");
+    soon(Postgres::connect(&format!("{url}?sslmode=prefer"))).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,8 @@
 //! Locks in two tables of PostgreSQL.
 
 mod batches;
+#[cfg(feature = "postgres-rustls")]
+mod handshake;
 #[cfg(feature = "postgres")]
 mod hosts;
 #[cfg(feature = "postgres")]

@@ -162,7 +162,9 @@ impl RedisBuilder {
     pub async fn connect(self, url: &str) -> Result<Redis, LockError> {
         let client = Client::open(url).map_err(|error| {
             let why = describe("Redis", &error);
-            let remedy = if why.contains("TLS") {
+            let has_tls =
+                redis::parse_redis_url(url).is_some_and(|it| ["rediss", "valkeys"].contains(&it.scheme()));
+            let remedy = if has_tls && !cfg!(feature = "redis-rustls") {
                 "enable the feature `redis-rustls`"
             } else {
                 "it must look like `redis://user:password@host:6379/0`"

@@ -2,6 +2,8 @@
 
 use std::error::Error as _;
 use std::io;
+#[cfg(feature = "postgres-rustls")]
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 #[cfg(feature = "postgres-rustls")]
@@ -10,6 +12,8 @@ use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
 use tokio_postgres::{Client, Config, Error, SimpleQueryMessage, Socket};
 use tokio_util::task::AbortOnDropHandle;
 
+#[cfg(feature = "postgres-rustls")]
+use super::handshake::Observed;
 use super::hosts::Hosts;
 use super::session::{Driver, Failure, Row, Session};
 #[cfg(feature = "postgres-rustls")]
@@ -17,8 +21,6 @@ use super::tls::Tls;
 use super::url;
 use crate::error::LockError;
 use crate::store::connection::{Connect, describe};
-
-const HANDSHAKE: &str = "error performing TLS handshake";
 
 struct Native {
     client: Client,
@@ -96,19 +98,24 @@ async fn open_with_rustls(mut config: Config, tls: Tls) -> Result<Session, LockE
         // A handshake needs a name.
         config.host(address.to_string());
     }
-    let is_tcp = !config.get_hostaddrs().is_empty() || matches!(config.get_hosts(), [Host::Tcp(_), ..]);
+    let has_name = matches!(config.get_hosts(), [Host::Tcp(_), ..]);
+    let is_tcp = has_name || !config.get_hostaddrs().is_empty();
     let (first, second) = if is_tcp { tls.attempts() } else { (SslMode::Disable, None) };
+    let has_failed = &AtomicBool::new(false);
     let attempt = async |mode| {
         let mut config = config.clone();
         config.ssl_mode(mode);
         match mode {
             SslMode::Disable => open(config, tokio_postgres::NoTls).await,
-            _ => open(config, tls.connector()?).await,
+            _ if !has_name => {
+                Err(LockError::Unusable("TLS needs a name in `host`, and not a directory".to_owned()))
+            }
+            _ => open(config, Observed { connector: tls.connector()?, has_failed }).await,
         }
     };
     let (earlier, second) = match (attempt(first).await, second) {
         (Err(LockError::Unusable(why)), Some(second)) => (why, second),
-        (Err(LockError::Unavailable(why)), Some(second)) if why.contains(HANDSHAKE) => {
+        (Err(LockError::Unavailable(why)), Some(second)) if has_failed.load(Ordering::Relaxed) => {
             return attempt(second).await.map_err(|_| LockError::Unavailable(why));
         }
         (session, _) => return session,
@@ -144,7 +151,7 @@ fn failure(error: &Error) -> Failure {
     let is_refused = io_error.is_some_and(|error| error.kind() == io::ErrorKind::InvalidData);
     Failure::from(match error.to_string().as_str() {
         "invalid configuration" | "authentication error" => LockError::Unusable(why),
-        HANDSHAKE if is_refused || why.contains("certificate") || why.contains("no hostname") => {
+        "error performing TLS handshake" if is_refused || why.contains("certificate") => {
             LockError::Unusable(why)
         }
         _ if why.contains("does not support TLS") || why.contains("no TLS implementation") => {
