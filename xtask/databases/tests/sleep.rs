@@ -78,3 +78,33 @@ async fn a_job_waits_after_the_rows_were_restored() {
     sleep_and_wake(&mut server).await;
     assert_waits(&server).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clean_shutdown_hides_no_earlier_restore_of_a_base_backup() {
+    let server = soon(Server::new(Kind::Postgres, &[])).await;
+    soon(trusting(&server).await.lock("a")).await.unwrap().release().await;
+    let mut copy = soon(server.restored()).await;
+    sleep_and_wake(&mut copy).await;
+    assert_waits(&copy).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_that_meets_an_older_copy_makes_all_jobs_wait() {
+    for newcomer_is_first in [false, true] {
+        let mut server = soon(Server::new(Kind::Postgres, &[])).await;
+        soon(trusting(&server).await.lock("a")).await.unwrap().release().await;
+        server.stop();
+        server.run("cp", &["-a", "data", "copy"]);
+        server.start().await;
+        let holder = soon(trusting(&server).await.lock("b")).await.unwrap();
+        server.stop();
+        server.run("mv", &["data", "lost"]);
+        server.run("mv", &["copy", "data"]);
+        server.start().await;
+        if newcomer_is_first {
+            trusting(&server).await;
+        }
+        holder.renew().await.unwrap_err();
+        assert_waits(&server).await;
+    }
+}

@@ -45,8 +45,8 @@ pub struct Postgres {
     connection: Reconnecting<Batches>,
     shared: Arc<Shared>,
     first_epoch: FirstEpoch,
-    /// The last epoch whose origin this store has tried to note.
-    noted: Mutex<Option<Duration>>,
+    /// The last epoch that this store has seen, with the origin that it has checked.
+    seen: tokio::sync::Mutex<Option<(Duration, Option<Duration>)>>,
     /// The keys that this store has tried to reserve since their last swap.
     reserved: Mutex<BTreeSet<u8>>,
     /// From when on missing tables are created. `None` while they exist.
@@ -152,9 +152,30 @@ impl Postgres {
         found
     }
 
-    /// True once for each epoch.
-    fn is_unnoted(&self, epoch: Option<Duration>) -> bool {
-        std::mem::replace(&mut *self.noted.lock().unwrap_or_else(PoisonError::into_inner), epoch) != epoch
+    /// Once in each epoch, notes its origin, or checks another client's note against what this store has seen.
+    /// Clients of earlier releases leave no note.
+    async fn check_origin(&self, key: u8, mut found: Found) -> Result<Found, LockError> {
+        let Some(epoch) = found.epoch else { return Ok(found) };
+        let mut seen = self.seen.lock().await;
+        let earlier = seen.map(|(epoch, _)| epoch);
+        if earlier != Some(epoch) {
+            if earlier.is_some() || found.origin.is_none() {
+                match self.query(|statements| statements.note_origin(earlier)).await {
+                    Ok(_) => found = self.find(key).await?,
+                    Err(failure) if !failure.is_from_server() => return Err(failure.into()),
+                    // Some hosted servers hide their timeline.
+                    Err(failure) => {
+                        let why = LockError::from(failure);
+                        tracing::info!("this start of PostgreSQL counts as a possible loss of data: {why}");
+                        found.origin = None;
+                    }
+                }
+            }
+            *seen = Some((epoch, found.origin));
+        }
+        // This read may be from before the check.
+        found.origin.take_if(|origin| *seen != found.epoch.map(|epoch| (epoch, Some(*origin))));
+        Ok(found)
     }
 
     fn may_create(&self) -> bool {
@@ -220,7 +241,7 @@ impl PostgresBuilder {
                 Box::pin(async move { Ok(Batches::on(session.await?, shared)) })
             })),
             first_epoch: FirstEpoch::default(),
-            noted: Mutex::default(),
+            seen: tokio::sync::Mutex::default(),
             reserved: Mutex::default(),
             create_at: Mutex::new(Some(Instant::now())),
         };
@@ -239,17 +260,7 @@ impl LockStore for Postgres {
             self.query(Statements::begin_epoch).await?;
             found = self.find(key).await?;
         }
-        // A client of an earlier release begins an epoch without noting its origin.
-        if found.origin.is_none() && self.is_unnoted(found.epoch) {
-            match self.query(Statements::note_origin).await {
-                Ok(_) => found = self.find(key).await?,
-                // Some hosted servers hide their timeline.
-                Err(failure) => tracing::info!(
-                    "this start of PostgreSQL counts as a possible loss of data: {}",
-                    LockError::from(failure)
-                ),
-            }
-        }
+        let found = self.check_origin(key, found).await?;
         let epoch =
             found.epoch.ok_or_else(|| LockError::Unavailable("PostgreSQL has just restarted".to_owned()))?;
         let origin = found.origin.unwrap_or(epoch);

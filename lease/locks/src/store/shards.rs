@@ -42,8 +42,8 @@ impl Locks {
     /// Most locks in a database work like this.
     ///
     /// In exchange, a lock can have two holders for up to one TTL if that clock steps forward, if the database loses all its data, as Redis
-    /// without persistence does in a restart, or if an older copy of PostgreSQL takes over that has the same timeline and was last shut down
-    /// cleanly. Fencing tokens still grow. In a cluster this changes nothing, because the leader's monotonic clock ends leases there.
+    /// without persistence does in a restart, or if a cold backup of PostgreSQL takes over.
+    /// Fencing tokens still grow. In a cluster this changes nothing, because the leader's monotonic clock ends leases there.
     #[must_use]
     pub fn trust_server_clock(mut self) -> Self {
         self.grants = self.grants.trusting(true).unwrap_or(self.grants);

@@ -27,8 +27,8 @@ const DEFAULT_TABLE: &str = "synod_locks";
 /// PostgreSQL cuts longer names.
 const MAX_NAME: usize = 63;
 
-/// The key of a row with four numbers as text: the origin (see [`Statements::note_origin`]), the epoch that it belongs to, the timeline, and the
-/// transaction that wrote the row.
+/// The key of a row with five numbers as text: the origin (see [`Statements::note_origin`]), the epoch that it
+/// belongs to, the timeline, when the statistics were reset, and the transaction that wrote the row.
 const ORIGIN: i16 = -1;
 /// Added to a key, gives the row of its reservation. That is empty, or has three big-endian numbers of eight bytes: since when the client has been
 /// losing swaps, when the reservation ends, and the client's id.
@@ -241,21 +241,28 @@ impl Statements {
     ///
     /// - The server has started without recovery, which follows a crash, a base backup and a promotion.
     /// - The timeline is the same, so no promotion came before the shutdown.
+    /// - The statistics weren't reset, as a recovery before the shutdown would have done.
     /// - The row is the original, and not from a dump, because its `xmin` is the transaction that it names.
-    ///
-    /// The note needn't be durable, because a crash ends the chain anyway.
-    pub(super) fn note_origin(&self) -> String {
+    /// - The server has the epoch that this client has `seen` last. Otherwise it is an older copy, and the note
+    ///   of another client is replaced.
+    pub(super) fn note_origin(&self, seen: Option<Duration>) -> String {
         let Self { locks, epochs, server, .. } = self;
+        let is_complete = seen.map_or("true".to_owned(), |seen| {
+            format!("exists (select from {epochs} where began = {})", to_micros(seen))
+        });
+        let history = "timeline_id, extract(epoch from stats_reset)";
+        // The note needn't be durable, because a crash ends the chain anyway.
         format!(
             "{} set local synchronous_commit = off;
                 insert into {locks} as noted select {ORIGIN}, decode(concat_ws(' ', coalesce((
                     select split_part(note, ' ', 1) from (select encode(value, 'escape') note, xmin writer from {locks} where key = {ORIGIN}) earlier
-                    where pg_last_wal_replay_lsn() is null and note = concat_ws(' ', split_part(note, ' ', 1),
-                        (select max(began) from {epochs} where server <> ({server})), timeline_id, writer)
-                ), began::text), began, timeline_id, txid_current() % 4294967296), 'escape')
-                from {epochs}, pg_control_checkpoint() where server = {server}
-                on conflict (key) do update set value = excluded.value
-                where split_part(encode(noted.value, 'escape'), ' ', 2) <> split_part(encode(excluded.value, 'escape'), ' ', 2)",
+                    where {is_complete} and pg_last_wal_replay_lsn() is null and stats_reset is not null
+                        and note = concat_ws(' ', split_part(note, ' ', 1),
+                            (select max(began) from {epochs} where server <> ({server})), {history}, writer)
+                ), began::text), began, {history}, txid_current() % 4294967296), 'escape')
+                from {epochs}, pg_control_checkpoint(), pg_stat_archiver where server = {server}
+                on conflict (key) do update set value = excluded.value where not {is_complete}
+                    or split_part(encode(noted.value, 'escape'), ' ', 2) <> split_part(encode(excluded.value, 'escape'), ' ', 2)",
             guard(self.id + 1)
         )
     }
