@@ -17,7 +17,7 @@ use synod_tcp::{parse_address, split_addresses};
 use tokio::time::{Instant, sleep};
 
 use super::progress::Progress;
-use super::responder::BootstrapResponder;
+use super::responder::{BootstrapResponder, MAX_NODES};
 use super::shared_names::{SharedName, has_several_records};
 use crate::address::{includes, is_same, normalized};
 use crate::base::error::StartError;
@@ -27,8 +27,6 @@ use crate::replica::launch::BoundNode;
 use crate::replica::peers::StoredPeers;
 use crate::storage::directory::FIRST;
 
-/// A configuration has room for this many members.
-pub(super) const MAX_NODES: usize = 64;
 /// The pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);
 /// A node that is still waiting after this time logs a warning, and repeats it at six times this interval.

@@ -3,11 +3,11 @@
 use synod_tcp::split_addresses;
 use synod_transport::ids::{ClusterId, NodeId};
 
-use super::bootstrap::{Decision, MAX_NODES, Search};
+use super::bootstrap::{Decision, Search};
 use super::hairpin::Hairpin;
 use super::joining::Joiner;
 use super::progress::Progress;
-use super::responder::BootstrapResponder;
+use super::responder::{BootstrapResponder, MAX_NODES};
 use super::rivals::Rivals;
 use crate::address::includes;
 use crate::base::error::StartError;

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::bootstrap::MAX_NODES;
 use crate::base::environment::wall_time;
 use crate::base::message::takeover::{TAKEN_OVER, Takeover};
 use crate::net::endpoint::Ports;
@@ -16,6 +15,9 @@ use crate::net::rpc::{Contender, Description, Request, Response, Rpc, Server, St
 use crate::replica::launch::BoundNode;
 use crate::services::permissions::authorize;
 use crate::storage::record::{HostNames, NodeIdentity};
+
+/// A configuration has room for this many members.
+pub(super) const MAX_NODES: usize = 64;
 
 /// Answers the probes and beacons of peers while this node starts, until it is dropped.
 pub(super) struct BootstrapResponder {
