@@ -8,6 +8,7 @@ use std::time::Duration;
 use synod::lease::table::{MAX_ITEM, Refused};
 use synod::lock_store::{LockStore, Stored, conformance};
 use synod::{LockError, Locks};
+use tokio::time::timeout;
 
 use crate::sizes::{colliding, fill};
 
@@ -235,4 +236,44 @@ async fn a_refused_request_ends_its_reservation() {
     assert!(matches!(Locks::on(store).try_lock("a").await, Err(LockError::Refused(Refused::Held { .. }))));
     crate::judge::WAIT.until_async(async || reserved.lock().unwrap().len() == 2).await;
     assert_eq!(Vec::from_iter(reserved.lock().unwrap().iter().map(Duration::is_zero)), [false, true]);
+}
+
+/// Reads take turns, as they do while a store reconnects.
+#[derive(Clone, Default)]
+struct Serial(Arc<tokio::sync::Mutex<Memory>>);
+
+#[async_trait::async_trait]
+impl LockStore for Serial {
+    async fn read(&self, key: u8) -> Result<Stored, LockError> {
+        self.0.lock().await.read(key).await
+    }
+
+    async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError> {
+        self.0.lock().await.compare_and_swap(key, read, value).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_is_not_polled_delays_no_renewal() {
+    let store = Serial::default();
+    let locks = Locks::on(store.clone()).with_ttl(LONG);
+    let lock = locks.lock("a").await.unwrap();
+    let mut reader = std::pin::pin!(locks.holders("a"));
+    let turn = store.0.lock().await;
+    timeout(Duration::from_millis(5), &mut reader).await.unwrap_err();
+    drop(turn);
+    lock.renew().await.unwrap();
+    assert_eq!(reader.await.unwrap().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_standby_takes_over_within_a_second() {
+    for idle_ms in (10_000..12_000).step_by(100) {
+        let store = Memory::default();
+        let (leader, standby) = (Locks::on(store.clone()).lock("a").await.unwrap(), Locks::on(store));
+        let mut waiting = std::pin::pin!(standby.lock("a"));
+        timeout(Duration::from_millis(idle_ms), &mut waiting).await.unwrap_err();
+        leader.release().await;
+        timeout(Duration::from_secs(1), waiting).await.unwrap().unwrap().release().await;
+    }
 }

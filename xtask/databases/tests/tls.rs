@@ -135,6 +135,12 @@ async fn only_prefer_goes_on_in_plaintext_after_a_broken_handshake() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rediss_url_is_enough() {
+    /// Set in a child process that trusts the test's authority.
+    const URL: &str = "SYNOD_TEST_REDISS";
+    if let Ok(url) = std::env::var(URL) {
+        Redis::connect(&url).await.unwrap();
+        return;
+    }
     let mut server = soon(Server::new(Kind::Redis, &[])).await;
     issue(&server);
     let address = synod_kit::ports::reserve().unwrap();
@@ -147,6 +153,9 @@ async fn a_rediss_url_is_enough() {
     let unknown = Redis::connect(&format!("rediss://{address}")).await.unwrap_err();
     assert!(matches!(&unknown, LockError::Unusable(why) if why.contains("SSL_CERT_FILE")), "{unknown}");
     Redis::connect(&format!("rediss://{address}/#insecure")).await.unwrap();
+    let mut child = Command::new(std::env::current_exe().unwrap());
+    child.env(URL, format!("rediss://{address}")).env("SSL_CERT_FILE", server.path("ca.crt"));
+    assert!(synod_kit::output(child.arg("a_rediss_url_is_enough")).unwrap().contains("1 passed"));
     let plaintext = Redis::connect(&format!("redis://{}?ssl=true", server.address)).await.unwrap_err();
     assert!(matches!(&plaintext, LockError::Unusable(why) if why.contains("rediss://")), "{plaintext}");
 }

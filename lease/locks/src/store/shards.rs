@@ -12,6 +12,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use synod_lease::cas::{CasError, Moment};
 use synod_lease::table::{Acquire, Claim, Entry, Id, Operation, Refused};
 use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::contents::{Contents, key_of};
 use super::interface::{LockStore, Stored, in_time};
@@ -20,7 +21,7 @@ use super::request::{Action, Request};
 use super::shard::Shard;
 use crate::environment::Environment;
 use crate::error::LockError;
-use crate::grants::{Answer, Grants, POLL, Unanswered};
+use crate::grants::{Answer, Grants, POLL, Unanswered, unavailable};
 use crate::holders::{LockHolder, holders};
 use crate::list::{LockPage, page_of};
 use crate::locks::{Locks, granted_by};
@@ -69,11 +70,18 @@ impl Shards {
     async fn read(&self, key: u8) -> Result<Stored, LockError> {
         let mut retry = Retry::within(DEFAULT_TIMEOUT);
         loop {
-            match in_time(self.store.read(key)).await {
+            match self.read_once(key).await {
                 Err(LockError::Unavailable(_)) if retry.pause().await => {}
                 read => return read,
             }
         }
+    }
+
+    /// Runs in a task, because a caller that stops polling must not keep the store from renewing leases.
+    async fn read_once(&self, key: u8) -> Result<Stored, LockError> {
+        let store = Arc::clone(&self.store);
+        let read = AbortOnDropHandle::new(tokio::spawn(async move { in_time(store.read(key)).await }));
+        read.await.map_err(|error| unavailable(&error))?
     }
 
     async fn look(&self, key: u8) -> Result<(Contents, Moment), LockError> {
@@ -180,7 +188,7 @@ impl Grants for Shards {
         loop {
             sleep(idle_interval(since.elapsed()).max(POLL)).await;
             // The caller's own read reports an error.
-            let Ok(stored) = in_time(self.store.read(key_of(name))).await else { return };
+            let Ok(stored) = self.read_once(key_of(name)).await else { return };
             let contents = Contents::decode(key_of(name), stored.value.as_deref());
             if !contents.is_ok_and(|contents| running(&contents, name, stored.moment()) == known) {
                 return;
