@@ -108,3 +108,16 @@ async fn a_holder_that_meets_an_older_copy_makes_all_jobs_wait() {
         assert_waits(&server).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statistics_that_hang_cost_a_wait_but_no_lock() {
+    let mut server = soon(Server::new(Kind::Postgres, &[])).await;
+    let holder = soon(trusting(&server).await.lock("a")).await.unwrap();
+    // Up to PostgreSQL 14, this view waits ten seconds for a collector that doesn't answer.
+    let hang = "create view pg_stat_archiver as select now() stats_reset from pg_sleep(60);
+        alter role synod set search_path = public, pg_catalog";
+    server.execute(hang, "").await;
+    sleep_and_wake(&mut server).await;
+    holder.renew().await.unwrap();
+    assert_waits(&server).await;
+}

@@ -160,22 +160,30 @@ impl Postgres {
         let earlier = seen.map(|(epoch, _)| epoch);
         if earlier != Some(epoch) {
             if earlier.is_some() || found.origin.is_none() {
-                match self.query(|statements| statements.note_origin(earlier)).await {
-                    Ok(_) => found = self.find(key).await?,
-                    Err(failure) if !failure.is_from_server() => return Err(failure.into()),
-                    // Some hosted servers hide their timeline.
-                    Err(failure) => {
-                        let why = LockError::from(failure);
-                        tracing::info!("this start of PostgreSQL counts as a possible loss of data: {why}");
-                        found.origin = None;
-                    }
-                }
+                found = match self.note_origin(earlier).await {
+                    Ok(_) => self.find(key).await?,
+                    Err(failure) if failure.is_transient() => return Err(failure.into()),
+                    // A client that can't write may still list the holders.
+                    Err(_) => Found { origin: None, ..found },
+                };
             }
             *seen = Some((epoch, found.origin));
         }
         // This read may be from before the check.
         found.origin.take_if(|origin| *seen != found.epoch.map(|epoch| (epoch, Some(*origin))));
         Ok(found)
+    }
+
+    async fn note_origin(&self, seen: Option<Duration>) -> Result<Row, Failure> {
+        match self.query(|statements| statements.note_origin(seen)).await {
+            // Some hosted servers hide their timeline.
+            Err(failure) if !failure.is_transient() => {
+                let why = LockError::from(failure);
+                tracing::info!("this start of PostgreSQL counts as a possible loss of data: {why}");
+                self.query(Statements::forget_origin).await
+            }
+            noted => noted,
+        }
     }
 
     fn may_create(&self) -> bool {

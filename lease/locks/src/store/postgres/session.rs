@@ -87,6 +87,11 @@ impl Failure {
         self.code.is_some()
     }
 
+    /// Whether the connection, a pooler or another transaction is the cause, and not the statement.
+    pub(super) fn is_transient(&self) -> bool {
+        !self.is_from_server() || self.is(PROTOCOL_VIOLATION) || self.is(LOCK_NOT_AVAILABLE)
+    }
+
     pub(super) fn is(&self, code: &str) -> bool {
         self.code.as_deref() == Some(code)
     }

@@ -251,9 +251,10 @@ impl Statements {
             format!("exists (select from {epochs} where began = {})", to_micros(seen))
         });
         let history = "timeline_id, extract(epoch from stats_reset)";
-        // The note needn't be durable, because a crash ends the chain anyway.
+        // The note needn't be durable, because a crash ends the chain anyway. Before PostgreSQL 15, reading
+        // the statistics can wait ten seconds for their collector.
         format!(
-            "{} set local synchronous_commit = off;
+            "{} set local synchronous_commit = off; set local statement_timeout = '1s';
                 insert into {locks} as noted select {ORIGIN}, decode(concat_ws(' ', coalesce((
                     select split_part(note, ' ', 1) from (select encode(value, 'escape') note, xmin writer from {locks} where key = {ORIGIN}) earlier
                     where {is_complete} and pg_last_wal_replay_lsn() is null and stats_reset is not null
@@ -263,6 +264,17 @@ impl Statements {
                 from {epochs}, pg_control_checkpoint(), pg_stat_archiver where server = {server}
                 on conflict (key) do update set value = excluded.value where not {is_complete}
                     or split_part(encode(noted.value, 'escape'), ' ', 2) <> split_part(encode(excluded.value, 'escape'), ' ', 2)",
+            guard(self.id + 1)
+        )
+    }
+
+    /// Makes the current epoch its own origin.
+    pub(super) fn forget_origin(&self) -> String {
+        let Self { locks, epochs, server, .. } = self;
+        format!(
+            "{} set local synchronous_commit = off;
+                insert into {locks} select {ORIGIN}, decode(began || ' ' || began, 'escape') from {epochs} where server = {server}
+                on conflict (key) do update set value = excluded.value",
             guard(self.id + 1)
         )
     }
