@@ -154,7 +154,7 @@ pub(crate) fn explain(error: StartError, directory: Option<&Path>) -> StartError
     let hint =
         if damaged.exists() { format!("; check and delete {}", damaged.display()) } else { String::new() };
     let message = format!(
-        "no space left on the device. A new log needs a 32nd of the file system, up to 64 MiB, and a new record in `identity` a few blocks{hint}"
+        "no space left on the device. A new log needs at least 128 KiB, and a new record in `identity` a few blocks{hint}"
     );
     StartError::Files(WalError::Io { what, message, kind: ErrorKind::StorageFull })
 }

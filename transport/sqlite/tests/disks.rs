@@ -429,7 +429,7 @@ async fn a_new_node_that_was_refused_for_lack_of_space_starts_once_there_is_room
         return;
     }
     // The start gets further each time.
-    for (disk, free_bytes) in [0, 16 << 10, 1 << 20].into_iter().enumerate() {
+    for (disk, free_bytes) in [0, 16 << 10, 160 << 10].into_iter().enumerate() {
         let (hosts, mut nodes) = (Hosts::in_memory(&MemoryNetwork::new(), |_| ()), Vec::new());
         for at in 0..2 {
             let path = |name| PathBuf::from(format!("/dev/shm/{}/{name}", 2 * disk + at));
