@@ -76,6 +76,7 @@ impl<C: Send + 'static> Reconnecting<C> {
     }
 
     /// Makes the next call use a new connection.
+    #[cfg(any(feature = "postgres", feature = "sqlx-postgres"))]
     pub(super) async fn close(&self) {
         if let State::Open(connection) = &*self.state.lock().await {
             connection.is_broken.store(true, Ordering::Relaxed);

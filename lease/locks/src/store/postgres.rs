@@ -164,7 +164,13 @@ impl Postgres {
                     Ok(_) => self.find(key).await?,
                     Err(failure) if failure.is_transient() => return Err(failure.into()),
                     // A client that can't write may still list the holders.
-                    Err(_) => Found { origin: None, ..found },
+                    Err(failure) => {
+                        tracing::debug!(
+                            "the origin of this epoch wasn't noted: {}",
+                            LockError::from(failure)
+                        );
+                        Found { origin: None, ..found }
+                    }
                 };
             }
             *seen = Some((epoch, found.origin));
