@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all, select};
 use synod::lock_store::{LockStore as _, Postgres};
 use synod::{LockError, Locks};
@@ -49,8 +50,13 @@ async fn the_answer_for_another_client_grants_nothing() {
     for answer in ["'1', null", "'1', '1', null"] {
         let url = server.kind.url(pooler.address);
         let (other, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
-        let (connection, second) = (tokio::spawn(connection), format!("select {answer} from pg_sleep(2)"));
-        select(Box::pin(other.simple_query("select 1")), Box::pin(other.simple_query(&second))).await;
+        let second = format!("select {answer} from pg_sleep(2)");
+        // Queue both queries before the connection runs, or the first may be answered before the second is sent.
+        let mut both =
+            select(Box::pin(other.simple_query("select 1")), Box::pin(other.simple_query(&second)));
+        assert!((&mut both).now_or_never().is_none());
+        let connection = tokio::spawn(connection);
+        both.await;
         await_backend(&server, "PgSleep").await;
         connection.abort();
         let swapped = soon(store.compare_and_swap(1, &stale, b"second")).await;
