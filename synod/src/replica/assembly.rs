@@ -17,6 +17,7 @@ use super::clock::Clock;
 use super::erased::AnyService;
 use super::metrics::meter::ProtocolMeter;
 use super::observed::{Observed, Observer, Runs};
+use super::space::Space;
 use super::stored::Stored;
 use super::trace_file::ToFile;
 use super::upkeep::compaction::LocalReplica;
@@ -48,6 +49,7 @@ pub(crate) struct Common {
     /// Raised by a replica whose read meets damage.
     pub(crate) alarm: Arc<Notify>,
     pub(crate) clock: Arc<Clock>,
+    pub(crate) space: Arc<Space>,
     pub(crate) sources: Arc<Sources>,
     pub(crate) environment: Environment,
 }
@@ -127,10 +129,14 @@ fn drive<L: ReplicatedLog<History> + Send + 'static, M: Runs<L> + Send + 'static
     if let Some(trace) = trace {
         host.record_to(Box::new(trace));
     }
+    let has_database = service.slot.is_some();
     let (handle, driver) = synod_node::start(host, network, service, common.driver);
     let mut driver = driver.with_snapshots(snapshots).with_checked_clock(common.clock.reader());
     if let Some((services, snapshots)) = &common.workers {
         driver = driver.with_workers(services, snapshots);
+    }
+    if has_database {
+        driver = driver.with_timer_gate(Arc::clone(&common.space).add_database());
     }
     if environment.is_simulated() {
         driver = driver.without_threads();

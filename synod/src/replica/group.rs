@@ -58,7 +58,7 @@ pub(crate) struct DefaultReplica {
     /// Set if the cluster was bootstrapped from a list of peers.
     pub(crate) initial_cluster: Option<InitialCluster>,
     pub(crate) security: crate::net::security::Security,
-    pub(crate) space: Space,
+    pub(crate) space: Arc<Space>,
     pub(crate) queries: QueryPlaces,
     pub(crate) shrinker: Shrinker,
     pub(crate) versions: Versions,

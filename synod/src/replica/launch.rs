@@ -32,7 +32,6 @@ use super::names::Names;
 use super::priorities::Priorities;
 use super::queries::QueryPlaces;
 use super::reports::Poller;
-use super::space::Space;
 use super::trace_file::ToFile;
 use super::upkeep::DiskUpkeep;
 use super::upkeep::compaction::LocalReplica;
@@ -266,6 +265,7 @@ impl BoundNode {
             status: replica.handle.watch(),
             handle: replica.handle.clone(),
             reason: Arc::clone(&replica.stored.reason),
+            space: Arc::clone(&common.space),
             changes: self.changes(identity, (replica, advice), (peers, names), common),
             identity,
             incarnation,
@@ -281,7 +281,6 @@ impl BoundNode {
             list: self.list.clone(),
             cluster_name: options.cluster_name.clone(),
             security: Security::of(options),
-            space: Space::default(),
             queries: QueryPlaces::new(self.environment.clone()),
             shrinker: Shrinker::new(LogFiles::Own(monitor.clone()), options, self.environment.clone()),
             versions: Versions::default(),
@@ -301,6 +300,7 @@ impl BoundNode {
             workers: None,
             metered: MeteredLog::new(metrics::labels(identity), directory),
             alarm: Arc::default(),
+            space: Arc::default(),
             clock: Clock::new(self.environment.clone()),
             sources,
             environment: self.environment.clone(),

@@ -16,7 +16,7 @@ use crate::address::{includes, is_same};
 use crate::base::error::StartError;
 use crate::base::message::takeover::{Restoration, Takeover, is_named_apart};
 use crate::base::quorum::is_majority;
-use crate::net::rpc::{Probe, Request, Response, Router, Stage, Target};
+use crate::net::rpc::{Description, Probe, Request, Response, Router, Stage, Target};
 use crate::storage::directory::Directory;
 use crate::storage::record::{SharedRecord, Superseded};
 use crate::storage::recovery::is_recovered;
@@ -143,15 +143,35 @@ async fn accept_takeover(
 /// Finds the cluster in which this host was a member before it lost its data, with the same name and list.
 async fn find_original(group: &DefaultReplica, peer: &mut Probe) -> Option<Rival> {
     let (other, own) = (peer.ask(Request::DESCRIBE).await.ok()?, group.advertised().pop()?);
-    let Stage::Member { initial_cluster, .. } = other.stage else { return None };
-    // Release 5a67fd69 stores no member's list, and relies on this node to stop.
-    let cannot_tell = initial_cluster.is_none() && other.configuration.is_none();
-    let founder = initial_cluster.and_then(|it| it.lone_founder());
-    let has_same_list = cannot_tell || founder.iter().chain(&other.self_listed).any(|it| is_same(it, &own));
     let mut members = peer.cluster()?.1;
     let is_original = includes(&members, &own)
-        && has_same_list
+        && may_have_had_lone_list(&other, &own)
         && !is_named_apart(group.cluster_name.as_deref(), other.cluster_name.as_deref());
     members.retain(|it| !is_same(it, &own));
     is_original.then_some((members, None))
+}
+
+/// Whether the other node's cluster, or its member at the address `own`, may have listed only that address.
+fn may_have_had_lone_list(other: &Description, own: &str) -> bool {
+    let Stage::Member { initial_cluster, .. } = &other.stage else { return false };
+    // Release 5a67fd69 stores no member's list, and relies on this node to stop.
+    let cannot_tell = initial_cluster.is_none() && other.configuration.is_none();
+    let founder = initial_cluster.as_ref().and_then(|it| it.lone_founder());
+    cannot_tell || founder.iter().chain(&other.self_listed).any(|it| is_same(it, own))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_member_of_release_5_stops_a_single_founder_without_knowing_its_list() {
+        let stage = Stage::Member { initial_cluster: None, has_led: true };
+        let mut other = Description { stage, ..Description::default() };
+        assert!(may_have_had_lone_list(&other, "one:7001"));
+        other.configuration = Some(3);
+        assert!(!may_have_had_lone_list(&other, "one:7001"));
+        other.self_listed.push("ONE:7001".to_owned());
+        assert!(may_have_had_lone_list(&other, "one:7001"));
+    }
 }

@@ -17,7 +17,7 @@ use crate::base::error::StartError;
 use crate::net::rpc::Response;
 
 /// `synod-sqlite` lets any command change 32 pages, and allows for three copies of each.
-pub(super) const SQL_COMMAND_BYTES: u64 = 384 << 10;
+const SQL_COMMAND_BYTES: u64 = 384 << 10;
 
 /// Which members have full disks, and which writes this node refuses as a result. [`upkeep`](super::upkeep) keeps it up to date.
 #[derive(Default)]
@@ -27,6 +27,9 @@ pub(crate) struct Space {
     state: Mutex<State>,
     /// How far [`free_bytes`](Self::free_bytes) is below the largest number, so that the default is no limit.
     missing_bytes: AtomicU64,
+    is_measured: AtomicBool,
+    /// Whether this node has started a replica with a database.
+    has_database: AtomicBool,
     /// Whether the shared log has outgrown its part of the disk, and snapshots are shortening it.
     pub(crate) is_crowded: watch::Sender<bool>,
 }
@@ -84,11 +87,28 @@ impl Space {
 
     pub(super) fn set_free_bytes(&self, bytes: u64) {
         self.missing_bytes.store(u64::MAX - bytes, Ordering::Relaxed);
+        self.is_measured.store(true, Ordering::Release);
+    }
+
+    /// With a smaller reserve, a command could stall a database before the disk counts as full.
+    pub(super) fn least_reserve_bytes(&self) -> u64 {
+        if self.has_database.load(Ordering::Relaxed) { SQL_COMMAND_BYTES } else { 0 }
+    }
+
+    /// Notes that a replica has a database. The result tells whether there is room for the commands of its timers.
+    pub(super) fn add_database(self: Arc<Self>) -> impl Fn() -> bool {
+        self.has_database.store(true, Ordering::Relaxed);
+        move || self.is_measured.load(Ordering::Acquire) && self.fits_sql_command()
     }
 
     /// Whether a client's request may use the reserve of a full disk.
     pub(crate) fn reserve_admits(&self, app: &AppType, request: &[u8]) -> bool {
-        (!app.is_sql || self.fits_sql_command()) && (app.frees_space)(request)
+        !self.would_stall(app) && (app.frees_space)(request)
+    }
+
+    /// Whether no command of this application has room.
+    pub(crate) fn would_stall(&self, app: &AppType) -> bool {
+        app.is_sql && !self.fits_sql_command()
     }
 
     /// Even a deletion writes new pages. Without room for them it would stall the replicas, and so end reads.

@@ -217,6 +217,14 @@ where
         self
     }
 
+    /// Holds back the service's timers while `is_open` returns false.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_timer_gate(mut self, is_open: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        self.stamps.gate = Some(Box::new(is_open));
+        self
+    }
+
     /// Runs the node until it is stopped, its last handle is dropped, or it fails. Every caller has an answer by then. Needs
     /// a tokio runtime with its timer enabled.
     ///
@@ -402,7 +410,9 @@ where
             self.handle_events();
             self.stamps.prepend(tag, timer.now(), &mut self.payloads);
         }
-        self.host.propose(now, tag, &mut self.payloads)?;
+        if !self.payloads.is_empty() {
+            self.host.propose(now, tag, &mut self.payloads)?;
+        }
         self.payloads.clear();
         self.handle_events();
         self.proposals.end_step();

@@ -20,6 +20,8 @@ const CHECKPOINT: Duration = Duration::from_secs(600);
 const HANDOVER: Duration = Duration::from_millis(100);
 /// The pause after a leader's stamps were refused, for example during a transfer.
 const RETRY: Duration = Duration::from_millis(50);
+/// The pause between two looks at a closed [`Stamps::gate`].
+const GATE_PAUSE: Duration = Duration::from_millis(250);
 /// A follower whose timer is overdue by this much proposes a stamp too. It is refused, but wakes a sleeping group that has lost its leader.
 const OVERDUE: Duration = Duration::from_secs(1);
 /// How far the log's wall time may be ahead of the leader's clock before it is slowed down. The two clocks aren't read at the same moment.
@@ -39,6 +41,8 @@ type Known = (LogIndex, Instant);
 pub(crate) struct Stamps {
     /// Replaces the system's wall clock. `None` uses the system's.
     pub(crate) wall_clock: Option<WallClock>,
+    /// While this returns false, only commands that need the time get a stamp, because any stamp can fire a timer.
+    pub(crate) gate: Option<Box<dyn Fn() -> bool + Send + Sync>>,
     /// `None` while the service needs no time.
     state: Option<Box<State>>,
 }
@@ -134,6 +138,11 @@ impl Stamps {
         let Some(state) = &mut self.state else { return };
         let Timing { last, next, reads_time, .. } = state.timing;
         if last == LogIndex::ZERO && next.is_none() && !payloads.iter().any(|it| reads_time(it)) {
+            return;
+        }
+        let is_closed = self.gate.as_ref().is_some_and(|is_open| !is_open());
+        if is_closed && !payloads.iter().any(|it| reads_time(it) || (state.wall.1)(it)) {
+            state.paused_until.1 = now.plus(GATE_PAUSE);
             return;
         }
         let system = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

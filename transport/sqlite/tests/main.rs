@@ -21,6 +21,8 @@ mod modules;
 mod nodes;
 mod reads;
 mod repair;
+#[cfg(target_os = "linux")]
+mod reserve;
 mod snapshots;
 mod support;
 mod verdicts;

@@ -40,6 +40,8 @@ pub(crate) struct Script {
     /// Turns errors into replies, as a careless application does.
     pub(crate) swallows: bool,
     pub(crate) next_run: Option<Box<Script>>,
+    /// The time until `next_run`.
+    pub(crate) delay: Duration,
 }
 
 pub(crate) fn script(statements: &[&str]) -> Script {
@@ -57,7 +59,7 @@ impl<S: Schema> SqlApp for Scripts<S> {
 
     fn execute(&self, tx: &Transaction, script: Script, cx: &mut Context<Self>) -> Result<String, Error> {
         if let Some(next) = &script.next_run {
-            cx.schedule_next(Duration::ZERO, next);
+            cx.schedule_next(script.delay, next);
         }
         script.statements.iter().try_fold(String::new(), |_, sql| match rows(tx, sql) {
             Err(error) if script.swallows => Ok(error.to_string()),

@@ -15,7 +15,7 @@ use crate::base::message::health::{Cause, DEFAULT_GROUP};
 use crate::base::metrics::{DISK_AVAILABLE, DISK_FULL, DISK_SIZE, QUARANTINED, SCRUB_BYTES, SCRUB_PASSES};
 use crate::replica::group::DefaultReplica;
 use crate::replica::reports::Depth;
-use crate::replica::space::{Limit, SQL_COMMAND_BYTES};
+use crate::replica::space::Limit;
 use crate::storage::record::SharedRecord;
 use crate::storage::{Location, Monitor, Volume};
 
@@ -43,13 +43,13 @@ pub(super) async fn measure(upkeep: &DiskUpkeep, record: &SharedRecord) {
         let ([log, snapshots], incidents) = measured.unwrap_or(([(u64::MAX, u64::MAX); 2], 0));
         let (available, size) = log.min(snapshots);
         let reserve = upkeep.options.reserve_bytes.unwrap_or(Volume::new(size).reserve_bytes());
+        let reserve = reserve.max(group.space.least_reserve_bytes());
         // The margin keeps a disk at its limit from changing its state all the time.
         let margin = if was_full { reserve / 8 } else { 0 };
         let parts = [reserve, margin, upkeep.monitor.snapshot_room(), group.space.group_snapshot_room()];
         // A snapshot may take its room at any time, but not the reserve.
         let snapshots = upkeep.monitor.snapshot_room().saturating_add(group.space.group_snapshot_room());
-        let free_bytes =
-            available.saturating_sub(snapshots).max(available.min(reserve.max(SQL_COMMAND_BYTES)));
+        let free_bytes = available.saturating_sub(snapshots).max(available.min(reserve));
         group.space.set_free_bytes(if size > 0 { free_bytes } else { u64::MAX });
         let (available, needed) = (u128::from(available), parts.into_iter().map(u128::from).sum::<u128>());
         // A file system of size zero doesn't report its space.

@@ -196,6 +196,7 @@ async fn factory(
         metered: stores.metered_log(labels(host.identity)),
         alarm: Arc::default(),
         clock: Arc::clone(&node.group.changes.clock),
+        space: Arc::clone(&node.group.space),
         sources: Arc::clone(&node.group.changes.sources),
         environment: node.environment.clone(),
     };

@@ -123,7 +123,7 @@ impl GroupHost {
             (replica.kind.app.validate)(request)
                 .map_err(|why| self.unknown_command(replica.key.group(), why))?;
         }
-        if self.is_disk_full.load(Relaxed)
+        if (self.is_disk_full.load(Relaxed) || self.default.space.would_stall(&replica.kind.app))
             && replica.local.leads()
             && !self.default.space.reserve_admits(&replica.kind.app, request)
         {
