@@ -9,7 +9,7 @@ pub enum HybridError {
     /// slow.
     #[error(
         "a remote stamp is {ahead:?} ahead of the local wall clock; at most {max:?} is accepted: synchronise the hosts' clocks, or raise \
-         `max_offset`"
+         `max_offset`. If its sender has stored a wrong date, reset that with `Keeper::overrule`"
     )]
     Offset {
         /// How far it is ahead.

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use synod_clock::hybrid::{Durable, HybridClock, HybridError, JumpPolicy, KeeperError, Options, Timestamp};
+use synod_clock::hybrid::{
+    Durable, HybridClock, HybridError, JumpPolicy, Keeper, KeeperError, KeeperOptions, Options, Timestamp,
+};
 use synod_kit::until;
 
 use crate::disk::Disk;
@@ -181,6 +183,26 @@ fn stamps_go_on_after_a_start_with_a_wrong_date() {
     let mut host = crashed.restart();
     host.source.advance(DAY + 2 * SECOND);
     assert_eq!(host.stamp(), NOW + DAY + 3 * SECOND);
+}
+
+#[test]
+fn a_peer_that_rejects_the_stamps_from_a_wrong_date_names_the_way_out() {
+    let (host, peer) = (Host::new(), HybridClock::new(TestSource::at(NOW + SECOND)));
+    let accepted = host.last;
+    host.source.set(NOW + DAY);
+    let mut host = host.restart();
+    host.stamp();
+    host.source.set(NOW);
+    host.stamp_later();
+    let error = peer.recv(host.last).unwrap_err().to_string();
+    assert!(error.contains("`Keeper::overrule`"), "{error}");
+
+    host.clock.close().unwrap();
+    let fresh = HybridClock::new(host.source.clone());
+    Keeper::overrule(&fresh, &mut host.disk, &KeeperOptions::default(), fresh.now().unwrap()).unwrap();
+    let mut host = Host::boot(host.source, host.disk, accepted);
+    assert_eq!(host.stamp(), NOW + SECOND);
+    peer.recv(host.last).unwrap();
 }
 
 #[test]
