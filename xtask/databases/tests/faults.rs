@@ -146,12 +146,18 @@ pub(crate) async fn a_rotated_password_is_named_as_the_cause(kind: Kind) {
             Locks::on(Redis::connect(&format!("redis://app:old@{}", server.address)).await.unwrap())
         }
     };
+    let locks = locks.with_ttl(6 * TTL).on_overrun(|_| {});
+    let other = locks.lock("b").await.unwrap();
     let work = async |_| {
         server.execute("alter user app password 'new'", "ACL SETUSER app resetpass >new").await;
         let disconnect = "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'";
         server.execute(disconnect, "CLIENT KILL USER app").await;
         std::future::pending::<()>().await;
     };
-    let lost = locks.with_ttl(6 * TTL).run("a", work).await.unwrap_err().to_string();
+    let lost = locks.run("a", work).await.unwrap_err().to_string();
     assert!(lost.contains("lost") && lost.contains("password"), "{lost}");
+    other.lost().await;
+    assert!(other.renewal_error().unwrap().to_string().contains("password"));
+    // A program that retries after `Lost` would end with the same kind of error.
+    assert!(matches!(locks.lock("a").await, Err(synod::LockError::Unusable(_))));
 }

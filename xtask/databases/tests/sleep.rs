@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use synod::Locks;
+use synod::lock_store::Postgres;
 use tokio::time::timeout;
 
 use crate::crashes::process;
@@ -14,7 +15,8 @@ const LONG: Duration = Duration::from_secs(600);
 const SHORT: Duration = Duration::from_secs(1);
 
 async fn trusting(server: &Server) -> Locks {
-    server.kind.locks(server.address, LONG).await.trust_server_clock()
+    let store = Postgres::builder().trust_clean_shutdown().connect(&server.kind.url(server.address)).await;
+    Locks::on(store.unwrap()).with_ttl(LONG).on_overrun(|_| {}).trust_server_clock()
 }
 
 async fn sleep_and_wake(server: &mut Server) {
@@ -102,7 +104,8 @@ async fn a_holder_that_meets_an_older_copy_makes_all_jobs_wait() {
         server.run("mv", &["copy", "data"]);
         server.start().await;
         if newcomer_is_first {
-            trusting(&server).await;
+            let careful = server.kind.locks(server.address, LONG).await.trust_server_clock();
+            timeout(SHORT, careful.try_lock("b")).await.expect_err("the lock has a second holder");
         }
         holder.renew().await.unwrap_err();
         assert_waits(&server).await;
@@ -120,4 +123,22 @@ async fn statistics_that_hang_cost_a_wait_but_no_lock() {
     sleep_and_wake(&mut server).await;
     holder.renew().await.unwrap();
     assert_waits(&server).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_check_of_the_origin_that_another_transaction_blocks_is_repeated() {
+    let mut server = soon(Server::new(Kind::Postgres, &[])).await;
+    let store = Postgres::builder().trust_clean_shutdown().connect(&server.kind.url(server.address)).await;
+    let locks = Locks::on(store.unwrap()).with_ttl(LONG).trust_server_clock();
+    sleep_and_wake(&mut server).await;
+    let blocker = server.client().await;
+    blocker.batch_execute("begin; select from synod_locks for update").await.unwrap();
+    let unblock = async {
+        let waiting =
+            "select coalesce(max(xact_start)::text, '') from pg_stat_activity where wait_event_type = 'Lock'";
+        let mut attempts = std::collections::BTreeSet::from([String::new()]);
+        WAIT.until_async(async || attempts.insert(server.value(waiting).await) && attempts.len() > 2).await;
+        blocker.batch_execute("commit").await.unwrap();
+    };
+    tokio::join!(soon(locks.lock("a")), unblock).0.unwrap();
 }

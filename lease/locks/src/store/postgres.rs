@@ -45,6 +45,7 @@ pub struct Postgres {
     connection: Reconnecting<Batches>,
     shared: Arc<Shared>,
     first_epoch: FirstEpoch,
+    trusts_clean_shutdown: bool,
     /// The last epoch that this store has seen, with the origin that it has checked.
     seen: tokio::sync::Mutex<Option<(Duration, Option<Duration>)>>,
     /// The keys that this store has tried to reserve since their last swap.
@@ -66,6 +67,7 @@ pub struct Postgres {
 pub struct PostgresBuilder {
     table: Option<String>,
     allows_fsync_off: bool,
+    trusts_clean_shutdown: bool,
 }
 
 impl Postgres {
@@ -214,6 +216,16 @@ impl PostgresBuilder {
         self
     }
 
+    /// For a server that sleeps while it is idle. With [`trust_server_clock`](crate::Locks::trust_server_clock), requests then don't wait one TTL
+    /// after a clean shutdown. They still wait after a crash, a failover, or the restore of a dump or a base backup.
+    ///
+    /// A copy of a stopped server's files looks like a server that has slept. So wait one TTL between stopping a server and starting such a
+    /// cold backup, or a lock can have two holders. Fencing tokens still grow.
+    pub fn trust_clean_shutdown(mut self) -> Self {
+        self.trusts_clean_shutdown = true;
+        self
+    }
+
     /// Like [`Postgres::connect`].
     ///
     /// # Errors
@@ -255,6 +267,7 @@ impl PostgresBuilder {
                 Box::pin(async move { Ok(Batches::on(session.await?, shared)) })
             })),
             first_epoch: FirstEpoch::default(),
+            trusts_clean_shutdown: self.trusts_clean_shutdown,
             seen: tokio::sync::Mutex::default(),
             reserved: Mutex::default(),
             create_at: Mutex::new(Some(Instant::now())),
@@ -274,7 +287,9 @@ impl LockStore for Postgres {
             self.query(Statements::begin_epoch).await?;
             found = self.find(key).await?;
         }
-        let found = self.check_origin(key, found).await?;
+        // Even a store that doesn't use the origin checks it for the others.
+        let mut found = self.check_origin(key, found).await?;
+        found.origin.take_if(|_| !self.trusts_clean_shutdown);
         let epoch =
             found.epoch.ok_or_else(|| LockError::Unavailable("PostgreSQL has just restarted".to_owned()))?;
         let origin = found.origin.unwrap_or(epoch);

@@ -171,15 +171,15 @@ impl RedisBuilder {
             };
             LockError::Unusable(format!("{why}; {remedy}"))
         })?;
-        // Some other clients take this option, and the crate `redis` would send the password in plaintext.
+        // Some other clients take this option, but the crate `redis` ignores it. Released programs may have such a URL.
         let asks_for_tls = url
             .split(['?', '&'])
             .skip(1)
             .any(|option| ["ssl=true", "tls=true"].contains(&&*option.to_lowercase()));
         if asks_for_tls && matches!(client.get_connection_info().addr(), ConnectionAddr::Tcp(..)) {
-            return Err(LockError::Unusable(
-                "Redis: for TLS, the URL must begin with `rediss://`".to_owned(),
-            ));
+            tracing::warn!(
+                "the connection to Redis is plaintext; for TLS, the URL must begin with `rediss://`"
+            );
         }
         self.connect_with_client(&client).await
     }

@@ -38,13 +38,13 @@ impl Locks {
         granted_by(Arc::new(shards), Environment::default(), Releases::default())
     }
 
-    /// Lets the database's clock end leases, takes a database without any trace of locks for a new one, and takes PostgreSQL for complete after a
-    /// clean shutdown. Requests then don't wait one TTL for a holder that crashed long ago, on a first run, or after the database has slept.
-    /// Most locks in a database work like this.
+    /// Lets the database's clock end leases, and takes a database without any trace of locks for a new one. Requests then don't wait one TTL
+    /// for a holder that crashed long ago, or on a first run. Most locks in a database work like this. If PostgreSQL sleeps while it is idle,
+    /// add `PostgresBuilder::trust_clean_shutdown`.
     ///
-    /// In exchange, a lock can have two holders for up to one TTL if that clock steps forward, if the database loses all its data, as Redis
-    /// without persistence does in a restart, or if a cold backup of PostgreSQL takes over.
-    /// Fencing tokens still grow. In a cluster this changes nothing, because the leader's monotonic clock ends leases there.
+    /// In exchange, a lock can have two holders for up to one TTL if that clock steps forward, or if the database loses all its data, as Redis
+    /// without persistence does in a restart. Fencing tokens still grow. In a cluster this changes nothing, because the leader's monotonic
+    /// clock ends leases there.
     #[must_use]
     pub fn trust_server_clock(mut self) -> Self {
         self.grants = self.grants.trusting(true).unwrap_or(self.grants);

@@ -252,9 +252,9 @@ impl Statements {
         });
         let history = "timeline_id, extract(epoch from stats_reset)";
         // The note needn't be durable, because a crash ends the chain anyway. Before PostgreSQL 15, reading
-        // the statistics can wait ten seconds for their collector.
+        // the statistics can wait ten seconds for their collector. A wait for a lock ends first, so that it is retried.
         format!(
-            "{} set local synchronous_commit = off; set local statement_timeout = '1s';
+            "{} set local synchronous_commit = off; set local statement_timeout = '1s'; set local lock_timeout = '500ms';
                 insert into {locks} as noted select {ORIGIN}, decode(concat_ws(' ', coalesce((
                     select split_part(note, ' ', 1) from (select encode(value, 'escape') note, xmin writer from {locks} where key = {ORIGIN}) earlier
                     where {is_complete} and pg_last_wal_replay_lsn() is null and stats_reset is not null
