@@ -207,6 +207,7 @@ async fn complete(
     restored(node).await?;
     adopt_format(node).await?;
     let (log, condition) = (Arc::new(SharedLog::new(Arc::clone(group), app_type)), feed.condition().clone());
+    group.queries.attach(&condition);
     group.is_joined.send_replace(plan.joining.is_none());
     let (kinds, stores, catalog) = (extras.kinds, extras.group_stores, extras.catalog);
     let program = program(app_type, &kinds);

@@ -132,10 +132,12 @@ pub(crate) trait AnyReplica: Service {
         &self,
         request: &[u8],
         free_bytes: u64,
-        may_begin: bool,
+        log_format: u8,
     ) -> Result<SettingsStep, StoreError>;
 
     fn detach_query(&self, question: &Bytes) -> Poll<Option<DetachedQuery>>;
+
+    fn shrink_database(&self);
 
     /// Freezes only the application, without sessions.
     fn freeze_app_as(&self, format: Format) -> Result<Frozen, StoreError>;
@@ -182,11 +184,11 @@ impl<A: App> AnyReplica for Replica<A> {
         &self,
         request: &[u8],
         free_bytes: u64,
-        may_begin: bool,
+        log_format: u8,
     ) -> Result<SettingsStep, StoreError> {
         // The condition is a constant, so other programs don't compile the call.
         if A::IS_SQL_APP {
-            Self::settings_step(self, request, free_bytes, may_begin)
+            Self::settings_step_in(self, request, free_bytes, log_format)
         } else {
             Ok(SettingsStep::Ready)
         }
@@ -194,6 +196,10 @@ impl<A: App> AnyReplica for Replica<A> {
 
     fn detach_query(&self, question: &Bytes) -> Poll<Option<DetachedQuery>> {
         if A::IS_SQL_APP { Self::detach_query(self, question) } else { Poll::Ready(None) }
+    }
+
+    fn shrink_database(&self) {
+        Self::app(self).shrink_database();
     }
 
     fn freeze_app_as(&self, format: Format) -> Result<Frozen, StoreError> {

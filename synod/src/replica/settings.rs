@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use synod_node::Consistency;
-use synod_service::internal::{Feed, SettingsStep};
-use tokio::sync::Mutex;
+use synod_service::internal::{Feed, SETTINGS_FORMATS, SettingsStep};
+use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 
 use super::erased::{AnyService, AppType};
 use super::group::DefaultReplica;
@@ -15,9 +15,21 @@ use crate::net::rpc::Response;
 /// database keeps growing.
 const MAX_ENTRIES: usize = 64;
 
-/// Lets one command at a time update the settings of a replica.
-#[derive(Default)]
-pub(crate) struct SettingsTurn(Mutex<()>);
+/// How many commands are proposed at once while they need verdicts. Reads wait only for those in the log.
+const JUDGED_IN_FLIGHT: usize = 3;
+
+/// Where the commands of a replica wait before they are proposed.
+pub(crate) struct SettingsTurn {
+    /// One command at a time updates the settings.
+    update: Mutex<()>,
+    judged: Semaphore,
+}
+
+impl Default for SettingsTurn {
+    fn default() -> Self {
+        Self { update: Mutex::new(()), judged: Semaphore::new(JUDGED_IN_FLIGHT) }
+    }
+}
 
 /// A replica whose application may have settings, and its node.
 pub(crate) struct Configured<'a> {
@@ -27,14 +39,35 @@ pub(crate) struct Configured<'a> {
     pub(crate) turn: &'a SettingsTurn,
 }
 
-impl Configured<'_> {
-    /// Returns once this client's request can be proposed. Otherwise the request has had no effect.
-    pub(crate) async fn prepare(&self, replica: &impl Serve, request: &Bytes) -> Result<(), Response> {
-        if self.holds() {
-            return Ok(());
+impl<'a> Configured<'a> {
+    /// Returns once this client's request can be proposed. Keep the result until it is applied. After an error, the request has had no effect.
+    pub(crate) async fn prepare(
+        &self,
+        replica: &impl Serve,
+        request: &Bytes,
+    ) -> Result<Option<SemaphorePermit<'a>>, Response> {
+        if self.is_ready() {
+            return Ok(None);
         }
         // Boxed, so that this future stays small.
-        Box::pin(self.update(replica, request)).await
+        Box::pin(async {
+            let must_wait = || {
+                let status = replica.handle().status();
+                self.feed.condition().expects_verdicts() && status.leader == Some(status.id)
+            };
+            let place = if must_wait() {
+                self.turn.judged.acquire().await.ok().filter(|_| must_wait())
+            } else {
+                None
+            };
+            self.update(replica, request).await.map(|()| place)
+        })
+        .await
+    }
+
+    /// Whether [`prepare`](Self::prepare) returns at once.
+    pub(crate) fn is_ready(&self) -> bool {
+        !self.app.is_sql || self.holds() && !self.feed.condition().expects_verdicts()
     }
 
     /// Whether this replica should [`refresh`](Self::refresh) the settings if it leads. No client comes before the command of a timer.
@@ -48,27 +81,40 @@ impl Configured<'_> {
     }
 
     pub(crate) async fn refresh(&self, replica: &impl Serve) {
-        if let Err(why) = self.prepare(replica, &Bytes::new()).await {
+        if let Err(why) = Box::pin(self.update(replica, &Bytes::new())).await {
             tracing::debug!("the settings in the log stay for now: {why}");
         }
     }
 
-    pub(crate) fn holds(&self) -> bool {
-        !self.app.is_sql || self.feed.settings_hold_for(self.node.space.free_bytes())
+    fn holds(&self) -> bool {
+        let is_newest = |format| format == *SETTINGS_FORMATS.end() || format >= self.log_format();
+        self.feed.settings_hold_for(self.free_bytes()).is_some_and(is_newest)
+    }
+
+    /// The newest format of settings that no member is known to be unable to read, or the format before them.
+    fn log_format(&self) -> u8 {
+        let is_read = |format: &u8| self.node.versions.older_than(&self.node.changes, *format).is_none();
+        SETTINGS_FORMATS.rev().find(is_read).unwrap_or(FORMAT_5 - 1)
+    }
+
+    /// The largest number would say that the driver has no verdicts.
+    fn free_bytes(&self) -> u64 {
+        self.node.space.free_bytes().min(u64::MAX / 2)
     }
 
     async fn update(&self, replica: &impl Serve, request: &Bytes) -> Result<(), Response> {
         let old = self.node.versions.older_than(&self.node.changes, FORMAT_5);
         // During an upgrade, every command gets here, and none proposes settings.
-        let _turn = if old.is_none() { Some(self.turn.0.lock().await) } else { None };
+        let _turn = if old.is_none() { Some(self.turn.update.lock().await) } else { None };
         for _ in 0..MAX_ENTRIES {
             if self.holds() {
                 break;
             }
-            let (app, request, free_bytes) = (self.app, request.clone(), self.node.space.free_bytes());
+            let (app, request, free_bytes) = (self.app, request.clone(), self.free_bytes());
+            let log_format = self.log_format();
             let step = move |service: &AnyService| {
                 let step =
-                    (app.replica)(service).map(|it| it.settings_step(&request, free_bytes, old.is_none()));
+                    (app.replica)(service).map(|it| it.settings_step(&request, free_bytes, log_format));
                 step.unwrap_or(Ok(SettingsStep::Ready))
             };
             let step =

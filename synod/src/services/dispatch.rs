@@ -106,7 +106,7 @@ impl Rpc for Services {
         // These are the steps of `call` that may have to wait.
         let may_wait = self.group.versions.differ()
             || self.log.must_read_format(calls.owner.is_some())
-            || !self.configured().holds();
+            || !self.configured().is_ready();
         if may_wait || self.check_replica().is_err() {
             return None;
         }
@@ -148,7 +148,7 @@ impl Services {
         }
         // In format version 2, sessions have no owners.
         let is_migrated = (owner.is_some() || self.log.awaits_migration()) && self.log.is_migrated().await?;
-        self.configured().prepare(&*self.group, &request).await?;
+        let _place = self.configured().prepare(&*self.group, &request).await?;
         Ok(self.group.call(owner.filter(|_| is_migrated), request).await)
     }
 
@@ -213,7 +213,8 @@ pub(crate) async fn compare_states(log: Arc<SharedLog>, every: Duration) {
     }
 }
 
-/// Keeps the [settings](crate::replica::settings) of the default group current for its timers, and purges the entries from before the first ones.
+/// Keeps the [settings](crate::replica::settings) of the default group current for its timers,
+/// purges the entries from before the first ones, and lets its database shrink.
 pub(crate) async fn keep_settings(services: Arc<Services>) {
     let (group, settings) = (&*services.group, services.configured());
     loop {
@@ -222,6 +223,7 @@ pub(crate) async fn keep_settings(services: Arc<Services>) {
             settings.refresh(group).await;
         }
         group.changes.replica.purge_if_wanted(&services.feed).await;
+        group.changes.replica.shrink_if_wanted(services.log.app, &services.feed).await;
     }
 }
 

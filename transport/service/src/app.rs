@@ -196,6 +196,19 @@ pub trait App: State {
     #[doc(hidden)]
     fn close_database(&mut self) {}
 
+    /// Goes on giving back the database's free space, while [`Condition::is_shrinking`] holds.
+    #[doc(hidden)]
+    fn shrink_database(&self) {}
+
+    /// Makes copies of the last commit, for stale reads while a command runs.
+    #[doc(hidden)]
+    fn copier(&self) -> Option<crate::query::Copier<Self>>
+    where
+        Self: Sized,
+    {
+        None
+    }
+
     /// The present state, for one typed query that runs on another thread. If this is pending, ask again once the running queries have ended.
     #[doc(hidden)]
     fn copy_for_query(&self) -> Poll<Option<(Self, Interrupt)>>

@@ -12,6 +12,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use synod_transport::service::Frozen;
 
 use crate::digest::Digests;
+use crate::query::LastCommit;
+
+/// A command with a verdict adds this much to a score, up to four times that. Any other command subtracts one.
+const VERDICT_WEIGHT: u64 = 16;
 
 /// Keeps a wrong state for the operator.
 pub type Keeper = Box<dyn FnMut(WrongState) -> io::Result<()> + Send>;
@@ -33,8 +37,12 @@ struct Shared {
     /// Whether `defect` is set. This copy lets the replica skip the mutex.
     is_wrong: AtomicBool,
     is_suspect: AtomicBool,
+    is_shrinking: AtomicBool,
     /// Zero for none.
     undecided: AtomicU64,
+    /// See [`Condition::expects_verdicts`].
+    verdict_score: AtomicU64,
+    last_commit: Mutex<Option<Arc<dyn LastCommit>>>,
     defect: Mutex<Option<Defect>>,
     digests: Digests,
 }
@@ -76,6 +84,36 @@ impl Condition {
 
     pub(crate) fn set_undecided(&self, index: Option<u64>) {
         self.0.undecided.store(index.unwrap_or(0), Relaxed);
+    }
+
+    /// Whether the database has free space left to give back. Commits continue that work, but an idle replica has none.
+    pub fn is_shrinking(&self) -> bool {
+        self.0.is_shrinking.load(Relaxed)
+    }
+
+    /// Sets [`is_shrinking`](Self::is_shrinking).
+    pub fn set_shrinking(&self, is_shrinking: bool) {
+        self.0.is_shrinking.store(is_shrinking, Relaxed);
+    }
+
+    /// Whether several recent commands have needed a verdict. Such commands are applied one at a time.
+    pub fn expects_verdicts(&self) -> bool {
+        self.0.verdict_score.load(Relaxed) > VERDICT_WEIGHT
+    }
+
+    pub(crate) fn note_command(&self, needs_verdict: bool) {
+        let score = self.0.verdict_score.load(Relaxed);
+        let score = if needs_verdict { score + VERDICT_WEIGHT } else { score.saturating_sub(1) };
+        self.0.verdict_score.store(score.min(4 * VERDICT_WEIGHT), Relaxed);
+    }
+
+    /// The state for stale reads while the replica is busy. `None` if it has failed, or is being replaced.
+    pub fn last_commit(&self) -> Option<Arc<dyn LastCommit>> {
+        self.lock_last_commit().clone().filter(|_| !self.is_wrong())
+    }
+
+    pub(crate) fn lock_last_commit(&self) -> MutexGuard<'_, Option<Arc<dyn LastCommit>>> {
+        self.0.last_commit.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Declares that the state differs from that of the majority.

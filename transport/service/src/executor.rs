@@ -186,7 +186,7 @@ impl<A: App> Executor<A> {
             let (command, _) =
                 format.decode_entry(bytes, *legacy).map_err(|error| unreadable(index, &error))?;
             if let Some(settings) = self.app.logged_settings_mut() {
-                settings.prepare(Attempt::Accepted);
+                settings.prepare(Attempt::Accepted, bytes.len());
             }
             let executed = catch(|| self.app.execute(command, &mut Context::new(*moment)));
             // A refusal counts as a failure too, because this command succeeded the first time.

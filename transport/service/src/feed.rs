@@ -60,7 +60,7 @@ struct Events {
     checks: u64,
     is_over: bool,
     /// See [`Settings::hold_for`](crate::settings::Settings::hold_for).
-    settings_hold_for: Option<RangeInclusive<u64>>,
+    settings_hold_for: Option<(RangeInclusive<u64>, u8)>,
     has_timers: bool,
     wants_purge: bool,
     refused_timers: u64,
@@ -162,8 +162,12 @@ impl Feed {
     }
 
     /// Whether a leader with this much free space needn't change the application's settings.
-    pub fn settings_hold_for(&self, free_bytes: u64) -> bool {
-        self.lock().settings_hold_for.as_ref().is_some_and(|it| it.contains(&free_bytes))
+    /// If so, this returns their log format.
+    pub fn settings_hold_for(&self, free_bytes: u64) -> Option<u8> {
+        self.lock()
+            .settings_hold_for
+            .as_ref()
+            .and_then(|(range, format)| range.contains(&free_bytes).then_some(*format))
     }
 
     /// Whether a command may run without any client. Only an application with settings reports that.
@@ -171,7 +175,11 @@ impl Feed {
         self.lock().has_timers
     }
 
-    pub(crate) fn set_settings_hold_for(&self, free_bytes: Option<RangeInclusive<u64>>, has_timers: bool) {
+    pub(crate) fn set_settings_hold_for(
+        &self,
+        free_bytes: Option<(RangeInclusive<u64>, u8)>,
+        has_timers: bool,
+    ) {
         let mut events = self.lock();
         (events.settings_hold_for, events.has_timers) = (free_bytes, has_timers);
     }

@@ -65,11 +65,11 @@ pub mod internal {
     pub use crate::extension::Extension;
     pub use crate::feed::Feed;
     pub use crate::guard::{guarded_request, is_unmet, take_fence};
-    pub use crate::query::{DetachedQuery, Interrupt, is_for_leader};
+    pub use crate::query::{Copier, DetachedQuery, Interrupt, LastCommit, is_for_leader};
     pub use crate::replica::validate;
     pub use crate::reply::extension_reply;
     pub use crate::request::{check_request, extension_request, owned_request, reset_request};
-    pub use crate::settings::{Settings, SettingsStep};
+    pub use crate::settings::{SETTINGS_FORMATS, Settings, SettingsStep};
     pub use crate::snapshot_head::{extension_section, first_snapshot, last_command, skip_head};
     pub use crate::variants::Variants;
     pub use crate::verdict::{Attempt, Extent, accept_request};

@@ -9,7 +9,9 @@
 
 use core::fmt;
 use core::task::{Poll, ready};
+use std::any::Any;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -134,6 +136,40 @@ impl<A> Queries<A> {
             run: Box::new(move || reply(index, &handler(&app, &query))),
             interrupt,
         }))
+    }
+}
+
+/// Copies the last committed state on any thread, and returns the index of its last command. The argument says
+/// whether the copy is for a closure, which has the same limits as on the replica's thread.
+pub type Copier<A> = Box<dyn Fn(bool) -> Option<((A, Interrupt), u64)> + Send + Sync>;
+
+/// The last committed state of an application of any type. Its methods block.
+pub trait LastCommit: Send + Sync {
+    /// Prepares a typed query.
+    fn detach(&self, request: &Bytes) -> Option<DetachedQuery>;
+
+    /// A copy of the application.
+    fn copy(&self) -> Option<(Box<dyn Any + Send>, Interrupt)>;
+}
+
+impl<A: Send + 'static> Queries<A> {
+    pub(crate) fn with_copier(&self, copier: Copier<A>) -> Arc<dyn LastCommit> {
+        Arc::new((Self { handlers: self.handlers.clone(), invalid: None }, copier))
+    }
+}
+
+impl<A: Send + 'static> LastCommit for (Queries<A>, Copier<A>) {
+    fn detach(&self, request: &Bytes) -> Option<DetachedQuery> {
+        let (copy, index) = self.1(false)?;
+        let Poll::Ready(query) = self.0.detach(|| Poll::Ready(Some(copy)), index, request) else {
+            return None;
+        };
+        query
+    }
+
+    fn copy(&self) -> Option<(Box<dyn Any + Send>, Interrupt)> {
+        let ((app, interrupt), _) = self.1(true)?;
+        Some((Box::new(app), interrupt))
     }
 }
 

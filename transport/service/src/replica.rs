@@ -339,6 +339,12 @@ impl<A: App> Replica<A> {
         }
         self.executor.events.reserve(commands.len());
         let executed = self.execute_all(commands, replies, has_callers);
+        if A::IS_SQL_APP
+            && self.awaited_verdict().is_none()
+            && (executed.is_err() || self.cannot_apply().is_some())
+        {
+            self.share_last_commit(false);
+        }
         self.executor.events.finish(&self.executor.feed);
         self.executor.feed.advance(self.last);
         self.publish_settings();
@@ -363,6 +369,7 @@ impl<A: App> Replica<A> {
         if !(A::IS_SQL_APP && self.executor.holds_result()) {
             self.app().cannot_apply().map_or(Ok(()), |cause| Err(StoreError::Stalled(cause)))?;
         }
+        self.share_last_commit(true);
         let mut outcome = core::mem::take(&mut self.executor.spare);
         outcome.reserve(REPLY_BYTES);
         let answered = if has_callers { commands.len().min(REPLIES_PER_BUFFER) } else { 0 };

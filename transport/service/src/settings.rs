@@ -8,16 +8,19 @@ use core::ops::RangeInclusive;
 use crate::context::ApplyError;
 use crate::verdict::{Attempt, Extent};
 
+/// The first log format with settings, and the newest one that has changed them.
+pub const SETTINGS_FORMATS: RangeInclusive<u8> = 5..=6;
+
 /// The settings of an application with commands of the type `C`. Its state stores those from the log.
 pub trait Settings<C> {
-    /// Whether the log has set any. Until then, each replica uses those of its program, as release 2078c7b4 does.
-    fn are_logged(&self) -> bool;
+    /// The log format of the latest settings. Before the first ones it is 4, and each replica uses those of its program.
+    fn log_format(&self) -> u8;
 
     /// For which free bytes on its disk this replica has no reason to change the settings in the log. `None` if it always has one.
     fn hold_for(&self) -> Option<RangeInclusive<u64>>;
 
     /// The next change towards the settings of this replica.
-    fn own(&self, free_bytes: u64) -> Result<Vec<u8>, ApplyError>;
+    fn own(&self, log_format: u8, free_bytes: u64) -> Result<Vec<u8>, ApplyError>;
 
     /// Applies such a change. The state has no uncommitted commands, and is committed next.
     fn adopt(&mut self, settings: &[u8]) -> Result<(), ApplyError>;
@@ -31,8 +34,8 @@ pub trait Settings<C> {
     /// Whether the state must be committed before the next command, to stay within the settings.
     fn need_commit(&self) -> bool;
 
-    /// Says how to execute the next command, if not in the default way.
-    fn prepare(&mut self, attempt: Attempt);
+    /// Says how to execute the next command, and how long its encoding is.
+    fn prepare(&mut self, attempt: Attempt, command_bytes: usize);
 
     /// What the last command has shown. After a local error, it counts as small.
     fn extent(&self) -> Extent;

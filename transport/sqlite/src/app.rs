@@ -9,14 +9,15 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use synod_service::internal::{Attempt, Condition, Extent, FrozenFingerprint, Interrupt, Settings};
+use synod_service::internal::{Attempt, Condition, Copier, Extent, FrozenFingerprint, Interrupt, Settings};
 use synod_service::{App, ApplyError, Frozen, Note, Queries, State, StoreError};
 
-use crate::database::Database;
+use crate::database::{Database, Needs};
 use crate::error::Error;
+use crate::limits::Options;
 use crate::readers::Lent;
+use crate::rules::Rules;
 use crate::scripts::Scripts;
-use crate::settings::Options;
 use crate::transaction::Transaction;
 
 const DEFAULT_CACHE_BYTES: u64 = 1 << 20;
@@ -36,7 +37,8 @@ pub trait SqlApp: Sized + Send + 'static {
     /// The statements that set up a new database. Once they have run, their text must not change: add a migration instead.
     const SCHEMA: &'static str;
 
-    /// Later changes of the schema, numbered from 1. Append to this list, and change only a migration that hasn't succeeded in any group.
+    /// Later changes of the schema, numbered from 1. Append to this list, and change a migration only to correct its failure. A group in which it has
+    /// succeeded keeps that result.
     ///
     /// A migration doesn't run when a node starts, but as part of the first command that [needs](Self::schema_version) it. So all replicas
     /// migrate at the same log entry, and with the SQL that the leader has written to the log.
@@ -99,7 +101,8 @@ impl<A: SqlApp> Sqlite<A> {
     /// The state in an ordinary SQLite file, for `synod::backup::create`. That backup becomes the first state of a cluster or a group.
     ///
     /// The file must have the tables and columns of [`SCHEMA`](SqlApp::SCHEMA) after this many [migrations](SqlApp::MIGRATIONS), and its rows must
-    /// meet the constraints there. Indexes, views and triggers come from the program. The file is only read, and may be in use.
+    /// meet the constraints there. Indexes, views and triggers come from the program: a unique index that it lacks is refused, and any other
+    /// difference is logged as a warning. If the file has statistics, the state gets new ones. The file is only read, and may be in use.
     pub fn from_file(file: impl Into<PathBuf>, migrations: usize) -> Self {
         Self::with_role(Role::File(file.into(), migrations))
     }
@@ -182,6 +185,11 @@ impl<A> Sqlite<A> {
         self
     }
 
+    fn for_query(options: Options, lent: Lent) -> (Self, Interrupt) {
+        let interrupt = Box::new(lent.interrupt());
+        (Self { options, role: Role::Query(lent) }, interrupt)
+    }
+
     fn database(&self) -> Result<&Database, Error> {
         match &self.role {
             Role::Replica { database: Some(database), .. } => Ok(database),
@@ -208,13 +216,20 @@ impl<A: SqlApp> App for Sqlite<A> {
     /// Always true, because any statement may read the time, for example through the default of a column.
     const USES_TIME: bool = true;
 
-    const FILES: &'static [&'static str] =
-        &["state.sqlite", "state.sqlite-wal", "state.sqlite-shm", "state.sqlite-journal"];
+    const FILES: &'static [&'static str] = &[
+        "state.sqlite",
+        "state.sqlite-wal",
+        "state.sqlite-shm",
+        "state.sqlite-journal",
+        "state.sqlite-synod-tmp",
+        "state.sqlite-synod-tmp-journal",
+    ];
 
     fn execute(&mut self, command: A::Command, cx: &mut Context<A>) -> Result<A::Reply, ApplyError> {
         let (app, database) = self.parts()?;
-        let (version, mut command, mut reply) = (A::schema_version(&command), Some(command), None);
-        database.execute((cx.index(), cx.now()), version, &mut |tx| {
+        let needs = Needs { version: A::schema_version(&command), frees_space: A::frees_space(&command) };
+        let (mut command, mut reply) = (Some(command), None);
+        database.execute((cx.index(), cx.now()), needs, &mut |tx| {
             reply = command.take().map(|command| app.execute(tx, command, cx)).transpose()?;
             Ok(())
         })?;
@@ -250,27 +265,42 @@ impl<A: SqlApp> App for Sqlite<A> {
         }
     }
 
+    fn shrink_database(&self) {
+        if let Ok(database) = self.database() {
+            database.shrink(true);
+        }
+    }
+
     fn copy_for_query(&self) -> Poll<Option<(Self, Interrupt)>> {
         // After an error, the query runs on this replica's own connection, which reports the cause if it lasts.
         let Ok(database) = self.database() else { return Poll::Ready(None) };
-        Poll::Ready(ready!(database.lend()).ok().map(|lent| {
-            let interrupt: Interrupt = Box::new(lent.interrupt());
-            (Self { options: self.options, role: Role::Query(lent) }, interrupt)
+        Poll::Ready(ready!(database.lend()).ok().map(|lent| Self::for_query(self.options, lent)))
+    }
+
+    fn copier(&self) -> Option<Copier<Self>> {
+        let (lender, options) = (self.database().ok()?.lender(), self.options);
+        // After an error, the query waits for the replica too.
+        Some(Box::new(move |is_limited| {
+            lender
+                .lend(is_limited.then_some(options.max_steps))
+                .ok()
+                .map(|(lent, index)| (Self::for_query(options, lent), index))
         }))
     }
 }
 
 impl<A: SqlApp> Settings<A::Command> for Sqlite<A> {
-    fn are_logged(&self) -> bool {
-        self.database().is_ok_and(Database::has_settings)
+    fn log_format(&self) -> u8 {
+        self.database().map_or(Rules::Release4, Database::rules) as u8
     }
 
     fn hold_for(&self) -> Option<RangeInclusive<u64>> {
         self.database().ok()?.settings_hold_for()
     }
 
-    fn own(&self, free_bytes: u64) -> Result<Vec<u8>, ApplyError> {
-        Ok(self.database()?.settings(free_bytes)?)
+    fn own(&self, log_format: u8, free_bytes: u64) -> Result<Vec<u8>, ApplyError> {
+        let rules = if log_format < Rules::Current as u8 { Rules::Release5 } else { Rules::Current };
+        Ok(self.database()?.settings(rules, free_bytes)?)
     }
 
     fn adopt(&mut self, settings: &[u8]) -> Result<(), ApplyError> {
@@ -286,12 +316,12 @@ impl<A: SqlApp> Settings<A::Command> for Sqlite<A> {
     }
 
     fn need_commit(&self) -> bool {
-        self.database().is_ok_and(|it| it.extent != Extent::Small || it.needs_checkpoint())
+        self.database().is_ok_and(Database::needs_commit)
     }
 
-    fn prepare(&mut self, attempt: Attempt) {
+    fn prepare(&mut self, attempt: Attempt, command_bytes: usize) {
         if let Ok(database) = self.database_mut() {
-            database.attempt = attempt;
+            database.attempt = (attempt, command_bytes as u64);
         }
     }
 

@@ -29,6 +29,27 @@ impl Monitor {
         Witness(Arc::downgrade(&self.condition))
     }
 
+    pub(crate) fn condition(&self) -> &Condition {
+        &self.condition
+    }
+
+    /// Lets this replica write through another connection, without suspicion.
+    pub(crate) fn as_own_write(
+        &self,
+        connection: &Connection,
+        write: impl FnOnce() -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.look_for_writers(connection)?;
+        write()?;
+        self.data_version.set(None);
+        self.look_for_writers(connection)
+    }
+
+    /// A number that changes whenever a look has found a writer.
+    pub(crate) fn version(&self) -> Option<i64> {
+        self.data_version.get()
+    }
+
     /// Asks for a comparison if another connection has committed since the last call. That may have been harmless, like `VACUUM`.
     pub(crate) fn look_for_writers(&self, connection: &Connection) -> Result<(), Error> {
         let read = || {

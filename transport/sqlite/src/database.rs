@@ -1,7 +1,10 @@
 //! The database of one replica: its transactions and its own tables. Nothing here depends on the application's types.
 
 mod commands;
+mod creation;
+mod differences;
 mod import;
+mod shrinking;
 mod unused;
 
 use core::ops::RangeInclusive;
@@ -9,7 +12,7 @@ use core::task::{Poll, ready};
 use core::time::Duration;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
@@ -19,15 +22,19 @@ use synod_service::internal::{Attempt, Condition, Extent};
 use crate::damage::Monitor;
 use crate::error::Error;
 use crate::frozen::FrozenDatabase;
-use crate::growth::{self, PAGE_BYTES};
+use crate::growth::{self, PAGE_BYTES, Size};
 use crate::guard::Guard;
-use crate::readers::{Lent, Pool, Source, set_cache};
-use crate::schema::{self, Drops, Schema};
-use crate::settings::{self, DATABASE_FORMAT, Limits, Options, Size};
+use crate::limits::{Limits, Options};
+use crate::readers::{Lender, Lent, Pool, Source, set_cache};
+use crate::rules::Rules;
+use crate::schema::Schema;
+use crate::settings::{self, DATABASE_FORMAT};
 use crate::temporary::TemporaryFiles;
 use crate::transaction::Transaction;
 use crate::work::Work;
-use crate::{functions, math, snapshot};
+use crate::{deferred, functions, math, snapshot};
+pub(crate) use commands::Needs;
+use shrinking::Shrinking;
 
 const FILE: &str = "state.sqlite";
 /// `PRAGMA application_id`: "Synd".
@@ -43,12 +50,6 @@ const RESTORE_CACHE_BYTES: u64 = 32 << 20;
 /// With `NORMAL`, a commit doesn't sync. A checkpoint does, which keeps the file consistent after a power loss. `OFF` wouldn't.
 const PRAGMAS: &str = "PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 8388608";
 
-const OWN_TABLES: &str = "
-    CREATE TABLE _synod_applied (applied INTEGER NOT NULL);
-    INSERT INTO _synod_applied VALUES (0);
-    CREATE TABLE _synod_notes (key INTEGER PRIMARY KEY, value BLOB NOT NULL);
-    CREATE TABLE _synod_migrations (version INTEGER PRIMARY KEY AUTOINCREMENT, sql TEXT NOT NULL)";
-
 #[derive(Debug)]
 pub(crate) struct Database {
     /// Declared before `tx`, which must close last to remove SQLite's write-ahead log.
@@ -59,8 +60,17 @@ pub(crate) struct Database {
     schema: Schema,
     /// See [`Schema::least_value_bytes`].
     least_value_bytes: u64,
-    /// How to execute the next command.
-    pub(crate) attempt: Attempt,
+    /// How to execute the next command, and its length.
+    pub(crate) attempt: (Attempt, u64),
+    /// The steps of the commands since the last commit.
+    uncommitted_steps: u64,
+    /// Whether the open transaction has changed the schema. Undoing a later command would make SQLite read it again.
+    has_new_schema: bool,
+    /// The [version](Monitor::version) at which the planner had the replicated statistics.
+    statistics_checked_at: Option<i64>,
+    shrinking: Shrinking,
+    /// The last command that has waited for room, and since when.
+    crowded: Option<(u64, Instant)>,
     /// What the last command has shown, until the next commit.
     pub(crate) extent: Extent,
     /// `None` until the log has settings.
@@ -92,20 +102,41 @@ impl Database {
         let is_empty = this.check_format()?;
         let connection = &this.tx.connection;
         connection.execute_batch(&format!("PRAGMA page_size = {PAGE_BYTES}; {PRAGMAS}"))?;
+        if is_empty {
+            connection.execute_batch("PRAGMA auto_vacuum = INCREMENTAL")?;
+        }
         let mode: String = connection.query_row("PRAGMA journal_mode = WAL", [], |row| row.get(0))?;
         if mode != "wal" {
             return Err(Error::local("the file system doesn't support SQLite's WAL mode"));
         }
         if is_empty {
-            this.create()?;
+            this.create(options.scripts.schema)?;
         }
         this.load()?;
         this.monitor.look_for_writers(&this.tx.connection)?;
-        match &this.schema.mismatch {
-            // Refuse edited SQL, but open a database that is newer than this program. The replica stalls, but can still store the log and vote.
-            Some(mismatch) if this.tx.version <= options.scripts.migrations.len() => Err(mismatch.clone()),
-            _ => Ok(this),
+        // Refuse edited SQL, but open a database that is newer than this program. The replica stalls, but can still store the log and vote.
+        if let Some(mismatch) =
+            this.mismatch().filter(|_| this.tx.version <= options.scripts.migrations.len())
+        {
+            return Err(mismatch.clone());
         }
+        for version in &this.schema.corrected {
+            tracing::warn!(
+                "{} has run another text of migration {version} than this program has, and keeps the result; to change it, add a migration",
+                this.source.path.display()
+            );
+        }
+        this.shrink(false);
+        Ok(this)
+    }
+
+    pub(crate) fn rules(&self) -> Rules {
+        self.limits.map_or(Rules::Release4, |it| it.rules)
+    }
+
+    /// Lends read transactions of the last commit on any thread.
+    pub(crate) fn lender(&self) -> Lender {
+        self.readers.lender(&self.source)
     }
 
     pub(crate) fn mismatch(&self) -> Option<&Error> {
@@ -151,15 +182,18 @@ impl Database {
     }
 
     /// The entry that sets them.
-    pub(crate) fn settings(&self, free_bytes: u64) -> Result<Vec<u8>, Error> {
+    pub(crate) fn settings(&self, rules: Rules, free_bytes: u64) -> Result<Vec<u8>, Error> {
         self.check_usable()?;
         let scripts = settings::missing_scripts(&self.tx.connection, self.options.scripts, self.tx.version)?;
-        settings::entry(Limits::wanted(&self.options, self.size, free_bytes), &scripts)
+        settings::entry(Limits::wanted(rules, &self.options, self.size, free_bytes), &scripts)
     }
 
     /// Applies such an entry, in a transaction without commands.
     pub(crate) fn adopt(&mut self, entry: &[u8]) -> Result<(), Error> {
         let adopted = self.check_usable().and_then(|()| {
+            if !self.has_settings() {
+                self.adopt_line_endings(entry)?;
+            }
             self.limit_file(None)?;
             self.begin()?;
             settings::adopt(&self.tx.connection, entry, self.tx.version)?;
@@ -195,8 +229,14 @@ impl Database {
         Ok((unsigned(applied), notes.collect::<Result<_, _>>()?))
     }
 
-    pub(crate) fn needs_checkpoint(&self) -> bool {
-        self.tx.guard.lock().growth.needs_checkpoint()
+    /// Whether the next command needs a transaction of its own.
+    pub(crate) fn needs_commit(&self) -> bool {
+        // Many small commands must not fill the disk either. Each page that they change takes several steps.
+        let room = self.limits.and_then(|it| it.room.max_growth).unwrap_or(u64::MAX);
+        self.extent != Extent::Small
+            || self.has_new_schema
+            || self.uncommitted_steps > room / (PAGE_BYTES / 4)
+            || self.tx.guard.lock().growth.needs_checkpoint()
     }
 
     pub(crate) fn commit(&mut self, applied: u64, notes: &[Note]) -> Result<(), Error> {
@@ -216,23 +256,6 @@ impl Database {
         self.load()?;
         self.has_lost_commands = false;
         Ok(())
-    }
-
-    /// Runs the schema and this many migrations in a throwaway database, and leaves its transaction open.
-    fn rehearse(
-        open: &dyn Fn() -> rusqlite::Result<Connection>,
-        migrations: usize,
-        options: Options,
-    ) -> Result<Self, Error> {
-        let attempt = |drops| {
-            let mut trial = Self::new(open()?, PathBuf::new(), options, Condition::default())?;
-            trial.create()?;
-            trial.begin()?;
-            let mut scripts = (1..=migrations).zip(options.scripts.migrations);
-            scripts.try_for_each(|(version, sql)| schema::run(&trial.tx, version, sql, drops))?;
-            trial.load_schema().and_then(|()| trial.check_merges()).map(|()| trial)
-        };
-        attempt(Drops::CheckLater).or_else(|error| attempt(Drops::Cascade).or(Err(error)))
     }
 
     fn new(
@@ -257,7 +280,12 @@ impl Database {
             options,
             schema: Schema::default(),
             least_value_bytes: 0,
-            attempt: Attempt::default(),
+            attempt: Default::default(),
+            uncommitted_steps: 0,
+            has_new_schema: false,
+            statistics_checked_at: None,
+            shrinking: Shrinking::default(),
+            crowded: None,
             extent: Extent::default(),
             limits: None,
             has_new_scripts: true,
@@ -312,20 +340,13 @@ impl Database {
         }
     }
 
-    fn create(&mut self) -> Result<(), Error> {
-        self.tx.connection.execute_batch(&format!(
-            "BEGIN IMMEDIATE; PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {FIRST_FORMAT}; {OWN_TABLES}"
-        ))?;
-        schema::run(&self.tx, 0, self.options.scripts.schema, Drops::Cascade)?;
-        Ok(self.tx.connection.execute_batch("COMMIT")?)
-    }
-
     /// Reads all that this replica keeps in memory about its database.
     fn load(&mut self) -> Result<(), Error> {
         let connection = &self.tx.connection;
         let (limits, growth) = settings::load(connection)?.unzip();
         (self.limits, self.stored_growth) = (limits, growth.unwrap_or(0));
-        self.size = Size::of(connection, self.stored_growth)?;
+        (self.tx.rules, self.tx.guard.lock().rules) = (self.rules(), self.rules());
+        (self.size, self.statistics_checked_at) = (Size::of(connection, self.stored_growth)?, None);
         self.tx.guard.lock().growth.continue_from(self.stored_growth, limits.map(|it| it.room));
         // Without settings, only stalling can keep a replica within its limit.
         self.limit_file(self.options.max_bytes.filter(|_| limits.is_none()))?;
@@ -343,10 +364,14 @@ impl Database {
         (self.schema, self.tx.version) = Schema::read(connection, scripts)?;
         self.has_new_scripts = !settings::missing_scripts(connection, scripts, self.tx.version)?.is_empty();
         self.tx.guard.lock().has_external_content = self.schema.has_external_content;
+        self.tx.guard.lock().has_statistics = self.schema.has_statistics;
         growth::remove_triggers(connection)?;
         self.tx.limits_results = self.limits.is_some();
         if self.limits.is_some_and(|it| it.room.counts_all()) {
             growth::add_triggers(connection)?;
+        }
+        if self.schema.has_deferred_keys {
+            deferred::prepare(connection)?;
         }
         self.least_value_bytes = self.schema.least_value_bytes(connection)?;
         self.clear_caches()
@@ -356,9 +381,11 @@ impl Database {
     fn clear_caches(&self) -> Result<(), Error> {
         // A cached statement takes extra steps to find out that the schema has changed, and all replicas must count the same steps.
         self.tx.connection.flush_prepared_statement_cache();
-        // FTS5 keeps a changed option after a rollback, until the schema is read again.
-        if self.schema.has_virtual_tables {
+        // FTS5 keeps a changed option after a rollback, until the schema is read again. The planner keeps its statistics.
+        if self.schema.has_virtual_tables || self.schema.has_statistics {
             self.tx.connection.execute_batch("PRAGMA writable_schema = RESET")?;
+            // Read it now, while no limit on length can hide a part.
+            self.tx.connection.prepare("SELECT 1 FROM _synod_applied")?;
         }
         Ok(())
     }
@@ -412,21 +439,32 @@ impl Database {
         }
         self.tx
             .own("/*synod*/ UPDATE _synod_applied SET applied = ?1 WHERE applied != ?1", [applied as i64])?;
-        let is_roomy = self.limits.is_some_and(|it| !it.room.counts_all());
+        let is_roomy = self.limits.is_some_and(|it| !it.room.counts_all() && it.quota.is_none());
         if !(is_roomy && self.size.is_recent(&self.tx.connection)) {
             self.size = Size::of(&self.tx.connection, growth)?;
         }
+        let may_shrink = self.may_shrink()?;
         self.tx.own("/*synod*/ COMMIT", [])?;
-        self.extent = Extent::Small;
+        (self.extent, self.uncommitted_steps, self.has_new_schema) = (Extent::Small, 0, false);
         if self.is_restoring {
             self.configure(false)?;
+        }
+        if may_shrink {
+            self.shrink(true);
         }
         Ok(())
     }
 
     /// Gives back the space of SQLite's write-ahead log, as far as readers allow. It keeps the pages of an undone transaction otherwise.
     fn truncate_log(&self) -> Result<(), Error> {
-        Ok(self.tx.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))?)
+        self.try_truncate_log().map(drop)
+    }
+
+    /// Returns whether the readers have allowed it.
+    fn try_truncate_log(&self) -> Result<bool, Error> {
+        let is_busy: bool =
+            self.tx.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))?;
+        Ok(!is_busy)
     }
 
     /// Ends the transaction after a local error, so that a stalled replica doesn't hold the write lock, or the space that was missing.

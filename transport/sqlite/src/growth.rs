@@ -1,4 +1,5 @@
-//! Estimates how much a command adds to the database, and how many pages it changes.
+//! Estimates how much a command adds to the database, and how many pages it changes. Only log format 5 needs that, and
+//! `with_max_bytes` on a driver without verdicts.
 //!
 //! The pages of equal replicas differ, because a restore packs them. So the size of a file must not decide about a command. Instead, temporary
 //! triggers add up the rows that it writes, which are the same everywhere. The leader corrects the drift of that estimate through the
@@ -8,6 +9,8 @@
 //! [trial](crate::trial) does that.
 
 use core::fmt::Write as _;
+use core::ops::RangeInclusive;
+use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
 
@@ -25,6 +28,50 @@ const VIRTUAL_ROW_BYTES: i64 = 256;
 const TERMS: usize = 100;
 /// A changed page goes to the write-ahead log and to the journal of its savepoint. The third copy is a margin for the other replicas.
 pub(crate) const COPIES: u64 = 3;
+/// The estimate of a database's size may be off by a page, or by this part of the remaining room, before the leader corrects it.
+const DRIFT_DIVISOR: u64 = 16;
+/// The room that stays free below the limit, because a row can split pages in several trees.
+const SPARE_BYTES: u64 = 4 * PAGE_BYTES;
+
+/// For how long, and for how many changed rows, a size may be used if no limit is near.
+const RECENT: Duration = Duration::from_millis(20);
+const RECENT_ROWS: u64 = 100;
+/// A small command may always write this much. With less, ordinary commands would need verdicts.
+const MIN_GROWTH: u64 = 16_000_000;
+
+/// The size of this replica's database, and the estimate of its growth at the same entry.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Size {
+    pub(crate) used_bytes: u64,
+    pub(crate) growth: i64,
+    /// When it was read, and how many rows the connection had changed by then.
+    read: Option<(Instant, u64)>,
+}
+
+impl Size {
+    pub(crate) fn of(connection: &Connection, growth: i64) -> Result<Self, Error> {
+        let read = |sql| connection.prepare_cached(sql)?.query_row([], |row| row.get::<_, u64>(0));
+        let pages =
+            read("/*synod*/ PRAGMA page_count")?.saturating_sub(read("/*synod*/ PRAGMA freelist_count")?);
+        Ok(Self {
+            used_bytes: pages * PAGE_BYTES,
+            growth,
+            read: Some((Instant::now(), connection.total_changes())),
+        })
+    }
+
+    /// Whether the database can't have grown much since. SQLite parses `PRAGMA page_count` each time, which is too slow for every small commit.
+    pub(crate) fn is_recent(self, connection: &Connection) -> bool {
+        self.read.is_some_and(|(at, rows)| {
+            at.elapsed() < RECENT && connection.total_changes().saturating_sub(rows) < RECENT_ROWS
+        })
+    }
+
+    /// A command that changes every page writes each one twice.
+    fn rewrite_bytes(self) -> u64 {
+        self.used_bytes.saturating_mul(2)
+    }
+}
 
 /// What the commands may add and change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
@@ -38,6 +85,36 @@ pub(crate) struct Room {
 }
 
 impl Room {
+    pub(crate) fn wanted(max_bytes: Option<u64>, size: Size, free_bytes: u64) -> Self {
+        let ceiling = |max_bytes: u64| {
+            let room = max_bytes.saturating_sub(size.used_bytes + SPARE_BYTES);
+            (max_bytes, size.growth.saturating_add_unsigned(room))
+        };
+        let max_growth = (free_bytes < u64::MAX).then(|| (free_bytes / COPIES).max(MIN_GROWTH));
+        let free_bytes = Some(free_bytes).filter(|free| *free < size.rewrite_bytes());
+        Self { ceiling: max_bytes.map(ceiling), free_bytes, max_growth }
+    }
+
+    /// See [`Limits::hold_for`](crate::limits::Limits::hold_for).
+    pub(crate) fn hold_for(self, max_bytes: Option<u64>, size: Size) -> Option<RangeInclusive<u64>> {
+        let is_close = match (self.ceiling, Self::wanted(max_bytes, size, u64::MAX).ceiling) {
+            (Some((max_bytes, ceiling)), Some((wanted_bytes, wanted))) => {
+                let drift = PAGE_BYTES.max(wanted.abs_diff(size.growth) / DRIFT_DIVISOR);
+                max_bytes == wanted_bytes && ceiling.abs_diff(wanted) <= drift
+            }
+            (ceiling, wanted) => ceiling == wanted,
+        };
+        let (least, most) = match self.free_bytes {
+            Some(free) => (free / 4 * 3, free.min(size.rewrite_bytes()).saturating_mul(2)),
+            None => (size.rewrite_bytes(), u64::MAX),
+        };
+        let (least_for_growth, most_for_growth) = match self.max_growth {
+            Some(bytes) => (if bytes > MIN_GROWTH { bytes * 2 } else { 0 }, bytes.saturating_mul(COPIES * 2)),
+            None => (u64::MAX, u64::MAX),
+        };
+        is_close.then(|| least.max(least_for_growth)..=most.min(most_for_growth))
+    }
+
     /// Whether the rows of every statement must be counted.
     pub(crate) fn counts_all(self) -> bool {
         self.ceiling.is_some() || self.free_bytes.is_some()
@@ -47,7 +124,7 @@ impl Room {
 #[derive(Debug, Default)]
 pub(crate) struct Growth {
     room: Room,
-    /// The bytes that all counted commands have added, less those that they have removed.
+    /// The bytes that all counted commands have added, less those that they have removed. Under a quota, their costs instead.
     pub(crate) total: i64,
     /// The same for the current command.
     bytes: i64,
@@ -63,6 +140,11 @@ impl Growth {
 
     pub(crate) fn begin_command(&mut self) {
         (self.bytes, self.pages) = (0, 0);
+    }
+
+    /// Sets the [cost](crate::limits::Limits::cost) of the current command.
+    pub(crate) fn charge(&mut self, cost: u64) {
+        self.bytes = 0_i64.saturating_add_unsigned(cost);
     }
 
     /// Counts a row. A command may exceed the ceiling for a while, because it may delete later.
@@ -108,7 +190,7 @@ impl Growth {
     }
 }
 
-fn too_large(max_bytes: u64) -> Error {
+pub(crate) fn too_large(max_bytes: u64) -> Error {
     Error::refused(format!(
         "the database would exceed its limit of {max_bytes} bytes; delete rows, or raise `Sqlite::with_max_bytes`"
     ))

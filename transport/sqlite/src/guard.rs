@@ -1,34 +1,19 @@
-//! Decides what the application's SQL may touch, and remembers the errors that the application must not ignore.
+//! Watches the application's SQL through SQLite's hooks, and remembers the errors that the application must not ignore.
 
 use core::time::Duration;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rusqlite::hooks::{Action, AuthAction, AuthContext, Authorization, TransactionOperation};
+use rusqlite::hooks::{Action, AuthContext, Authorization};
 use rusqlite::{Connection, Statement, StatementStatus};
 
+use crate::authorizer::{Author, decide};
 use crate::damage::Witness;
 use crate::error::Error;
 use crate::growth::Growth;
-use crate::syntax::may_copy_table;
+use crate::rules::Rules;
+use crate::syntax::{Writes, may_copy_table};
 use crate::work::{TICK, Work};
-
-/// The virtual tables whose content is in ordinary tables, and so in snapshots.
-const MODULES: [&str; 4] = ["fts5", "fts5vocab", "rtree", "rtree_i32"];
-/// The pragmas that those read. Their values differ between replicas, so the application can't select them.
-const MODULE_PRAGMAS: [&str; 2] = ["data_version", "page_size"];
-
-/// Who has written the SQL that is running.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Author {
-    #[default]
-    Synod,
-    Migration,
-    /// A migration that runs without foreign keys.
-    Rebuild,
-    /// A command or a query.
-    Application,
-}
 
 /// What a connection shares with its hooks and functions.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +22,13 @@ pub(crate) struct Guard(Arc<Mutex<Shared>>);
 #[derive(Debug, Default)]
 pub(crate) struct Shared {
     author: Author,
+    pub(crate) rules: Rules,
+    /// What the command's statements write. `None` unless a quota needs that.
+    pub(crate) writes: Option<Writes>,
+    /// Whether `sqlite_stat1` is [replicated](crate::statistics).
+    pub(crate) has_statistics: bool,
+    /// Whether the command has run `ANALYZE`.
+    pub(crate) has_analyzed: bool,
     /// The time that `'now'` stands for, since the Unix epoch.
     pub(crate) now: Duration,
     /// The state of the generator behind `random()`.
@@ -111,12 +103,12 @@ impl Guard {
         let guard = this.clone();
         connection.authorizer(Some(move |context: AuthContext<'_>| {
             let mut shared = guard.lock();
-            if is_redundant(shared.author, context.action) {
-                return Authorization::Ignore;
-            }
-            let Err(why) = authorize(shared.author, context.action) else { return Authorization::Allow };
-            shared.denial.get_or_insert(why);
-            Authorization::Deny
+            decide(shared.author, (shared.rules, shared.has_statistics), context.action).unwrap_or_else(
+                |why| {
+                    shared.denial.get_or_insert(why);
+                    Authorization::Deny
+                },
+            )
         }))?;
         let guard = this.clone();
         connection.update_hook(Some(move |action, _: &str, table: &str, rowid| {
@@ -132,6 +124,7 @@ impl Guard {
         let mut shared = self.lock();
         (shared.failure, shared.denial, shared.is_stopped, shared.is_too_wide) = (None, None, false, false);
         (shared.now, shared.work) = (now.duration_since(UNIX_EPOCH).unwrap_or_default(), work);
+        (shared.writes, shared.has_analyzed) = (None, false);
         shared.growth.begin_command();
         shared.now
     }
@@ -164,7 +157,9 @@ impl Guard {
     pub(crate) fn announce(&self, sql: &str) {
         let mut shared = self.lock();
         shared.work.parse();
-        if shared.work.value_bytes().is_some_and(|most| sql.len() as u64 > most / 2 || may_copy_table(sql)) {
+        shared.writes = shared.writes.map(|earlier| earlier.max(Writes::of(sql)));
+        let is_wide = |most: u64| sql.len() as u64 > most / 2 || may_copy_table(sql) || shared.has_analyzed;
+        if shared.work.value_bytes().is_some_and(is_wide) {
             shared.is_too_wide = true;
             shared.fail(&Error::refused("the statement may have long values"));
         }
@@ -234,86 +229,4 @@ impl Drop for Restore<'_> {
     fn drop(&mut self) {
         self.0.lock().author = self.1;
     }
-}
-
-/// Whether this is one of the statements that SQLite's manual, dumps and the generators of migrations put around a script. A script is atomic anyway,
-/// and runs with foreign keys unless it rebuilds a table.
-fn is_redundant(author: Author, action: AuthAction<'_>) -> bool {
-    let is_among = |words: &[&str], word: &str| words.iter().any(|it| it.eq_ignore_ascii_case(word));
-    match (author, action) {
-        (Author::Synod | Author::Application, _) => false,
-        (_, AuthAction::Transaction { operation }) => operation != TransactionOperation::Rollback,
-        (Author::Rebuild, AuthAction::Pragma { pragma_name, .. }) => {
-            is_among(&["foreign_keys", "defer_foreign_keys", "foreign_key_check"], pragma_name)
-        }
-        (_, AuthAction::Pragma { pragma_name, pragma_value: Some(value) }) => {
-            is_among(&["foreign_keys"], pragma_name) && is_among(&["on", "true", "yes", "1"], value)
-        }
-        _ => false,
-    }
-}
-
-fn authorize(author: Author, action: AuthAction<'_>) -> Result<(), String> {
-    use AuthAction as A;
-    let is_migration = matches!(author, Author::Migration | Author::Rebuild);
-    let table = match action {
-        _ if author == Author::Synod => return Ok(()),
-        A::Select | A::Recursive | A::Function { .. } => return Ok(()),
-        A::Read { table_name, .. } if table_name.eq_ignore_ascii_case("sqlite_sequence") => return Ok(()),
-        A::Read { table_name, .. }
-        | A::Insert { table_name }
-        | A::Update { table_name, .. }
-        | A::Delete { table_name } => table_name,
-        A::CreateTable { table_name }
-        | A::DropTable { table_name }
-        | A::AlterTable { table_name, .. }
-        | A::CreateIndex { table_name, .. }
-        | A::DropIndex { table_name, .. }
-        | A::CreateTrigger { table_name, .. }
-        | A::DropTrigger { table_name, .. }
-        | A::CreateView { view_name: table_name }
-        | A::DropView { view_name: table_name }
-        | A::DropVtable { table_name, .. }
-            if is_migration =>
-        {
-            table_name
-        }
-        // `CREATE INDEX` and `ADD COLUMN` use these.
-        A::Reindex { .. } | A::Pragma { pragma_name: "quick_check", .. } if is_migration => return Ok(()),
-        A::Pragma { pragma_name, pragma_value: None } if MODULE_PRAGMAS.contains(&pragma_name) => {
-            return Ok(());
-        }
-        A::Pragma { pragma_name, .. } => return Err(format!("PRAGMA {pragma_name} isn't replicated")),
-        A::Transaction { .. } | A::Savepoint { .. } => {
-            return Err("transactions and savepoints are managed by Synod".to_owned());
-        }
-        A::CreateVtable { table_name, module_name }
-            if is_migration && MODULES.iter().any(|it| it.eq_ignore_ascii_case(module_name)) =>
-        {
-            table_name
-        }
-        A::CreateVtable { .. } => {
-            return Err(format!("only virtual tables of {} are supported", MODULES.join(", ")));
-        }
-        A::Attach { .. } | A::Detach { .. } => return Err("attached databases aren't replicated".to_owned()),
-        A::CreateTempTable { .. } | A::CreateTempView { .. } | A::CreateTempTrigger { .. } => {
-            return Err("a temporary table, view or trigger isn't replicated".to_owned());
-        }
-        other => return Err(format!("{other:?} isn't replicated")),
-    };
-    let starts_with =
-        |prefix: &str| table.get(..prefix.len()).is_some_and(|it| it.eq_ignore_ascii_case(prefix));
-    if let Some(pragma) = table.get("pragma_".len()..).filter(|_| starts_with("pragma_")) {
-        if let Some(pragma) = MODULE_PRAGMAS.iter().find(|it| it.eq_ignore_ascii_case(pragma)) {
-            return Err(format!("PRAGMA {pragma} isn't replicated"));
-        }
-    }
-    // Changes of the schema read and write SQLite's own tables.
-    if starts_with("_synod")
-        || table.eq_ignore_ascii_case("dbstat")
-        || (starts_with("sqlite_") && !is_migration)
-    {
-        return Err(format!("the table {table} is reserved"));
-    }
-    Ok(())
 }

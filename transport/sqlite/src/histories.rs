@@ -1,7 +1,8 @@
 //! Random histories of a group on real SQLite, compared with one plain database.
 //!
 //! A user adds migrations, corrects those that fail, and upgrades one replica at a time. Meanwhile replicas lag, restart, lead in turn, and are
-//! replaced from the log or from a snapshot. This is a unit test because an application's SQL is a constant outside this crate.
+//! replaced from the log or from a snapshot. An operator vacuums and analyses their files, and restores and exports each backup. All data fits,
+//! so any refusal of what the plain database accepts is needless. This is a unit test because an application's SQL is a constant outside this crate.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
 mod model;
@@ -9,6 +10,7 @@ mod sql;
 
 use core::time::Duration;
 
+use rusqlite::Connection;
 use synod_service::{Replica, State as _, StoreError};
 use synod_transport::ids::{LogIndex, Position};
 use synod_transport::log::{Entry, EntryKind};
@@ -47,8 +49,10 @@ struct Node {
 
 struct Group {
     rng: Rng,
-    /// Without them, the log is that of release 2078c7b4.
-    logs_settings: bool,
+    /// Format 4 has no settings.
+    log_format: u8,
+    /// What the leaders take for the free space of their disks.
+    free_bytes: u64,
     log: Vec<Entry>,
     /// The index of each command, and whether the plain database has accepted it.
     outcomes: std::collections::BTreeMap<u64, bool>,
@@ -61,7 +65,7 @@ struct Group {
 
 impl Node {
     fn open(program: Scripts, directory: TempDir) -> Result<Self, String> {
-        let mut app = Sqlite::new(Statements).with_scripts(program).with_max_bytes(1 << 30);
+        let mut app = Sqlite::new(Statements).with_scripts(program).with_max_bytes(sql::MAX_BYTES);
         app.open_in(directory.path()).map_err(|error| error.to_string())?;
         Ok(Self { replica: Replica::new(app).unwrap(), program, directory })
     }
@@ -74,17 +78,17 @@ impl Node {
 }
 
 impl Group {
-    fn new(seed: u64, logs_settings: bool) -> Self {
+    fn new(seed: u64, log_format: u8) -> Self {
         let mut rng = Rng::new(seed);
         let newest = Scripts { schema: sql::schema(&mut rng).leak(), migrations: &[] };
         let (nodes, model) = (Vec::from_iter((0..3).map(|_| Node::new(newest))), Model::new(newest.schema));
         let (log, outcomes, corrections) = Default::default();
-        Self { rng, logs_settings, log, outcomes, nodes, newest, corrections, model }
+        Self { rng, log_format, free_bytes: 1 << 30, log, outcomes, nodes, newest, corrections, model }
     }
 
     fn step(&mut self) -> Result<(), String> {
         let at = usize::try_from(self.rng.below(3)).unwrap();
-        match self.rng.below(20) {
+        match self.rng.below(23) {
             0..=1 if self.model.version() == self.newest.migrations.len() => {
                 let (first, corrected) = sql::migration(&mut self.rng, self.corrections.len());
                 self.corrections.push(corrected.leak());
@@ -99,11 +103,39 @@ impl Group {
                 if self.catch_up(at)?.is_none() {
                     self.nodes[at].replica.snapshot().unwrap()(&mut snapshot).unwrap();
                     self.nodes[(at + 1) % 3].replica.restore(&mut snapshot.as_slice()).unwrap();
+                    self.back_up(at)?;
                 }
             }
+            6..=7 => {
+                let Node { replica, program, directory } = self.nodes.remove(at);
+                let program = if replica.cannot_apply().is_some() { self.newest } else { program };
+                drop(replica);
+                let upkeep = sql::pick(&mut self.rng, &["VACUUM", "VACUUM", "ANALYZE"]);
+                Connection::open(directory.path().join("state.sqlite"))
+                    .unwrap()
+                    .execute_batch(upkeep)
+                    .unwrap();
+                self.nodes.insert(at, Node::open(program, directory)?);
+            }
+            8 => self.free_bytes = 1 << (19 + self.rng.below(12)),
             _ => self.command(at)?,
         }
         Ok(())
+    }
+
+    /// Takes a backup of a replica that has caught up, and checks its restore and its export.
+    fn back_up(&self, at: usize) -> Result<Vec<u8>, String> {
+        let dump = |node: &Node| {
+            let mut dump = Vec::new();
+            node.replica.app().freeze().unwrap()(&mut dump).map(|()| dump).unwrap()
+        };
+        let (mut snapshot, mut copy, state) = (Vec::new(), Node::new(self.newest), dump(&self.nodes[at]));
+        self.nodes[at].replica.snapshot().unwrap()(&mut snapshot).unwrap();
+        copy.replica.restore(&mut snapshot.as_slice()).map_err(|error| error.to_string())?;
+        let file = copy.directory.path().join("export");
+        crate::export(state.as_slice(), &file).map_err(|error| error.to_string())?;
+        self.model.compare(&Connection::open(file).unwrap()).map_err(|why| format!("the export {why}"))?;
+        if dump(&copy) == state { Ok(state) } else { Err("a restored replica differs".to_owned()) }
     }
 
     fn upgrade(&mut self, at: usize) -> Result<(), String> {
@@ -118,8 +150,11 @@ impl Group {
         if self.catch_up(leader)?.is_some() {
             return Ok(());
         }
-        while let Some(settings) =
-            self.nodes[leader].replica.settings(1 << 30).unwrap().filter(|_| self.logs_settings)
+        while let Some(settings) = self.nodes[leader]
+            .replica
+            .settings_in(self.log_format, self.free_bytes)
+            .unwrap()
+            .filter(|_| self.log_format > 4)
         {
             self.append(settings.into());
             assert_eq!(self.catch_up(leader)?, None);
@@ -132,12 +167,11 @@ impl Group {
         self.append(Member::plain(&(version, statement.clone())).unwrap().into());
         let outcome = self.model.execute(&program.migrations[..version], &statement);
         self.outcomes.insert(self.log.len() as u64, outcome.is_ok());
-        // The user corrects a migration that has failed, and goes back to a text that has succeeded after all.
+        // The user corrects a migration that has failed, even if its first text succeeds after all.
         let mut migrations = self.newest.migrations.to_vec();
         if let Err(Some(failed)) = outcome {
             migrations[failed] = self.corrections[failed];
         }
-        migrations[..self.model.version()].copy_from_slice(self.model.migrations());
         self.newest.migrations = migrations.leak();
         Ok(())
     }
@@ -156,7 +190,10 @@ impl Group {
             let applied = replica.apply(batch, &mut replies);
             for (index, reply) in batch.iter().map(|it| it.position.index.get()).zip(replies) {
                 if self.outcomes.get(&index).is_some_and(|is_ok| *is_ok != Member::reply(&reply).is_some()) {
-                    return Err(format!("entry {index} has another outcome on replica {at}: {reply:?}"));
+                    let what = if self.outcomes[&index] { "a needless refusal" } else { "a success" };
+                    return Err(format!(
+                        "entry {index} has another outcome on replica {at}, {what}: {reply:?}"
+                    ));
                 }
             }
             match applied {
@@ -175,6 +212,8 @@ impl Group {
     /// Upgrades the replicas that need it, and compares all with the plain database and with each other.
     fn finish(&mut self) -> Result<(), String> {
         let mut snapshots = std::collections::BTreeSet::new();
+        // A command undoes the operator's last `ANALYZE`.
+        self.upgrade(0).and_then(|()| self.command(0))?;
         for at in 0..3 {
             if self.catch_up(at)?.is_some() {
                 self.upgrade(at)?;
@@ -186,16 +225,14 @@ impl Group {
             self.model
                 .compare(&app.reader().unwrap().connection)
                 .map_err(|why| format!("replica {at} {why}"))?;
-            let mut snapshot = Vec::new();
-            app.freeze().unwrap()(&mut snapshot).unwrap();
-            snapshots.insert(snapshot);
+            snapshots.insert(self.back_up(at)?);
         }
         if snapshots.len() == 1 { Ok(()) } else { Err("the snapshots differ".to_owned()) }
     }
 }
 
-fn run(seed: u64, logs_settings: bool) -> Result<(), String> {
-    let mut group = Group::new(seed, logs_settings);
+fn run(seed: u64, log_format: u8) -> Result<(), String> {
+    let mut group = Group::new(seed, log_format);
     (0..40)
         .try_for_each(|_| group.step())
         .and_then(|()| group.finish())
@@ -204,7 +241,7 @@ fn run(seed: u64, logs_settings: bool) -> Result<(), String> {
 
 #[test]
 fn replicas_equal_a_plain_database() {
-    (0..2).try_for_each(|seed| run(seed, true)).unwrap();
+    (0..2).try_for_each(|seed| run(seed, 6)).unwrap();
 }
 
 #[synod_slow::slow]
@@ -212,7 +249,7 @@ fn replicas_equal_a_plain_database() {
 fn replicas_equal_a_plain_database_in_2000_histories() {
     std::thread::scope(|scope| {
         for first in 0..2 {
-            scope.spawn(move || (first..2000).step_by(2).try_for_each(|seed| run(seed, true)).unwrap());
+            scope.spawn(move || (first..2000).step_by(2).try_for_each(|seed| run(seed, 6)).unwrap());
         }
     });
 }
@@ -220,6 +257,15 @@ fn replicas_equal_a_plain_database_in_2000_histories() {
 #[synod_slow::slow]
 #[test]
 fn without_the_sql_in_the_log_a_corrected_migration_splits_the_replicas() {
-    let mut failures = (0..100).filter_map(|seed| run(seed, false).err());
+    let mut failures = (0..1000).filter_map(|seed| run(seed, 4).err());
     assert!(failures.any(|why| why.contains("another outcome") && why.contains("non-constant default")));
+}
+
+#[synod_slow::slow]
+#[test]
+fn the_rules_of_release_5_refuse_needlessly() {
+    for reason in ["would exceed its limit", "too little room", "A script that drops a table"] {
+        let mut failures = (0..1000).filter_map(|seed| run(seed, 5).err());
+        assert!(failures.any(|why| why.contains("needless") && why.contains(reason)), "{reason}");
+    }
 }

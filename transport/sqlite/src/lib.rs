@@ -1,8 +1,10 @@
 #![doc = include_str!("../README.md")]
 
 mod app;
+mod authorizer;
 mod damage;
 mod database;
+mod deferred;
 mod error;
 mod export;
 mod frozen;
@@ -11,12 +13,16 @@ mod growth;
 mod guard;
 #[cfg(test)]
 mod histories;
+mod limits;
 mod math;
+mod migration;
 mod readers;
+mod rules;
 mod schema;
 mod scripts;
 mod settings;
 mod snapshot;
+mod statistics;
 mod syntax;
 mod table;
 mod temporary;

@@ -11,6 +11,7 @@ use crate::error::Error;
 use crate::guard::Guard;
 use crate::math;
 use crate::transaction::Transaction;
+use crate::work::Work;
 
 const PAUSE_BYTES: u64 = 32 << 20;
 
@@ -61,7 +62,26 @@ pub(crate) struct Lent {
     running: Arc<Mutex<Vec<Guard>>>,
 }
 
+/// Lends from a pool for as long as its database is open.
+pub(crate) struct Lender(Weak<Mutex<Idle>>, Source);
+
+impl Lender {
+    /// Also returns the last entry that the transaction sees.
+    pub(crate) fn lend(&self, max_steps: Option<u64>) -> Result<(Lent, u64), Error> {
+        let pool = Pool(self.0.upgrade().ok_or_else(|| Error::local("the database is closed"))?);
+        let lent = pool.lend(&self.1)?;
+        let sql = "/*synod*/ SELECT applied FROM _synod_applied";
+        let applied = lent.tx()?.connection.prepare_cached(sql)?.query_row([], |row| row.get(0))?;
+        lent.tx()?.guard.lock().work = Work::up_to(max_steps);
+        Ok((lent, applied))
+    }
+}
+
 impl Pool {
+    pub(crate) fn lender(&self, source: &Source) -> Lender {
+        Lender(Arc::downgrade(&self.0), source.clone())
+    }
+
     /// SQLite starts its write-ahead log again only at a moment when no reader uses it, which overlapping queries would never allow. So each time
     /// that log has grown by [`PAUSE_BYTES`], new queries wait for the running ones, and then for `truncate`.
     pub(crate) fn pause(
@@ -87,6 +107,7 @@ impl Pool {
         let idle = lock(&self.0).readers.pop();
         let tx = match idle {
             Some(mut tx) => {
+                tx.guard.lock().work = Work::default();
                 tx.version = begin(&tx.connection)?;
                 tx
             }

@@ -1,24 +1,11 @@
-//! Runs the schema and the migrations, and compares those of a database with those of a program.
+//! Reads the schema of a database, and compares its scripts with those of a program.
 
 use rusqlite::Connection;
-use rusqlite::config::DbConfig;
-use rusqlite::fallible_iterator::FallibleIterator as _;
 
 use crate::error::Error;
-use crate::guard::Author;
-use crate::scripts::{Scripts, edited, name};
+use crate::scripts::{Scripts, edited, is_same};
 use crate::table::{Table, quote};
-use crate::transaction::Transaction;
-use crate::{settings, syntax};
-
-/// What dropping a table does to the rows that refer to it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Drops {
-    /// It acts like deleting all its rows. Entries of release 2078c7b4 mean that.
-    Cascade,
-    /// Nothing, so that the table can be created again. The references must be right at the end of the script.
-    CheckLater,
-}
+use crate::{settings, statistics, syntax};
 
 /// What the engine must know about the schema of a database.
 #[derive(Debug, Default)]
@@ -27,6 +14,10 @@ pub(crate) struct Schema {
     pub(crate) mismatch: Option<Error>,
     /// Whether the application has a table with `AUTOINCREMENT`.
     pub(crate) has_sequences: bool,
+    /// The migrations that have run with another text than this program has.
+    pub(crate) corrected: Vec<usize>,
+    pub(crate) has_deferred_keys: bool,
+    pub(crate) has_statistics: bool,
     pub(crate) has_virtual_tables: bool,
     /// Whether a full-text index has the option `content`.
     pub(crate) has_external_content: bool,
@@ -39,15 +30,25 @@ pub(crate) struct Schema {
 impl Schema {
     /// Also returns how many migrations have run.
     ///
-    /// A program fits if it has the SQL that has run, or an earlier text that the log has replaced. That is a program which still waits for the
-    /// correction of a failed migration.
+    /// A program fits if it has the SQL that has run. It may have another text of a migration that the log has recorded, because that may have
+    /// failed in another group. But no migration may have moved to another number.
     pub(crate) fn read(connection: &Connection, scripts: Scripts) -> Result<(Self, usize), Error> {
         let mut select = connection.prepare("SELECT sql FROM _synod_migrations ORDER BY version")?;
         let run: Vec<String> = select.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?;
-        let mut mismatch = None;
+        let (mut mismatch, mut corrected) = (None, Vec::new());
+        let has_run_as = |version: usize, sql| run.get(version).is_some_and(|it| is_same(it, sql));
         for (version, run) in run.iter().enumerate().rev() {
+            let has_moved = |own| {
+                let is_elsewhere =
+                    scripts.all().enumerate().any(|(at, it)| is_same(it, run) && !has_run_as(at, it));
+                is_elsewhere
+                    || has_run_as(version + 1, own) && !scripts.get(version + 1).is_ok_and(|it| it == own)
+            };
             match scripts.get(version) {
-                Ok(own) if own == run || settings::has_had(connection, version, own)? => {}
+                Ok(own) if is_same(own, run) || settings::has_had(connection, version, own)? => {}
+                Ok(own) if version > 0 && settings::has_text(connection, version)? && !has_moved(own) => {
+                    corrected.push(version);
+                }
                 Ok(_) => mismatch = Some(edited(version, "this database", "")),
                 Err(unknown) => mismatch = Some(unknown),
             }
@@ -71,6 +72,9 @@ impl Schema {
             has_sequences,
             has_virtual_tables,
             has_external_content,
+            corrected,
+            has_deferred_keys: others.iter().any(|it| syntax::has_deferred_key(&it.definition)),
+            has_statistics: others.iter().any(|it| it.name == statistics::TABLE),
             full_text_configs,
             may_copy_table,
         };
@@ -80,92 +84,8 @@ impl Schema {
     /// The lowest limit on length under which SQLite itself works. It must be able to read the schema, and FTS5 doesn't notice if one of its pages
     /// is too long. Those have up to 64 KiB and a token of 32 KiB.
     pub(crate) fn least_value_bytes(&self, connection: &Connection) -> Result<u64, Error> {
-        let sql = "SELECT 2 * max(octet_length(sql)) FROM (SELECT sql FROM sqlite_schema UNION ALL SELECT sql FROM sqlite_temp_schema)";
+        let sql = "SELECT 2 * max(octet_length(sql)) FROM (SELECT sql FROM sqlite_schema UNION ALL SELECT sql FROM sqlite_temp_schema WHERE type = 'trigger')";
         let for_schema: u64 = connection.query_row(sql, [], |row| row.get(0))?;
         Ok(for_schema.max(if self.has_virtual_tables { 256 << 10 } else { 0 }))
-    }
-}
-
-/// Runs the script of a version, and records it.
-pub(crate) fn run(tx: &Transaction, version: usize, sql: &str, drops: Drops) -> Result<(), Error> {
-    let Transaction { connection, guard, .. } = tx;
-    let run = || {
-        syntax::check_script(sql)?;
-        let run_as = |author| guard.run(author, || run_all(tx, sql));
-        match drops == Drops::CheckLater && syntax::drops_table(sql) {
-            true => without_foreign_keys(connection, || run_as(Author::Rebuild))?,
-            false => run_as(Author::Migration)?,
-        }
-        if connection.prepare("SELECT 1 FROM sqlite_temp_schema")?.exists([])? {
-            return Err(Error::refused("temporary objects aren't replicated"));
-        }
-        for table in Table::list(connection)?.iter().filter(|it| !it.is_virtual) {
-            Table::describe(connection, &table.name)?.check(connection)?;
-        }
-        connection.execute("INSERT INTO _synod_migrations VALUES (?, ?)", (version, sql))?;
-        guard.lock().failure.clone().map_or(Ok(()), Err)
-    };
-    run().map_err(|error| error.during(format_args!("{} has failed", name(version))))
-}
-
-/// Unlike `execute_batch`, this runs each statement to its end, where a write with `RETURNING` can still fail.
-fn run_all(tx: &Transaction, sql: &str) -> Result<(), Error> {
-    let mut batch = rusqlite::Batch::new(&tx.connection, sql);
-    while let Some(mut statement) = batch.next()? {
-        tx.guard.count(&mut statement, |statement| {
-            let mut rows = statement.query([])?;
-            while rows.next()?.is_some() {}
-            Ok(())
-        })?;
-    }
-    Ok(())
-}
-
-/// SQLite's procedure for rebuilding a table. Unlike `PRAGMA foreign_keys`, the option also works inside a transaction.
-fn without_foreign_keys(
-    connection: &Connection,
-    run: impl FnOnce() -> Result<(), Error>,
-) -> Result<(), Error> {
-    // SQLite lets a schema have foreign keys that refer to nothing. Only new ones are this script's fault.
-    let (earlier, mut excused) = (Table::ordinary(connection)?, Vec::new());
-    for table in &earlier {
-        match check_definition(connection, table, &[]) {
-            Err(error) if !error.is_local() => excused.push(table.clone()),
-            checked => checked?,
-        }
-    }
-    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, false)?;
-    let outcome = run();
-    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
-    outcome?;
-    for child in Table::ordinary(connection)?.iter().filter(|it| !excused.contains(it)) {
-        check_definition(connection, child, &earlier)?;
-        if let Some(parent) = missing_parent(connection, child)? {
-            return Err(Error::refused(format!(
-                "FOREIGN KEY constraint failed: rows of {child} would refer to missing rows of {parent}. A script that drops a table runs \
-                 without foreign key actions, so it must keep those rows, or delete the references itself"
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// A table that lacks a row to which this one refers.
-pub(crate) fn missing_parent(connection: &Connection, child: &str) -> Result<Option<String>, Error> {
-    Ok(connection
-        .query_row("SELECT min(parent) FROM pragma_foreign_key_check(?)", [child], |row| row.get(0))?)
-}
-
-/// Fails unless each foreign key of this table names a key of its parent. A script may drop one of the `earlier` tables for good.
-fn check_definition(connection: &Connection, child: &str, earlier: &[String]) -> Result<(), Error> {
-    connection.prepare(&format!("PRAGMA foreign_key_check({})", quote(child)))?;
-    let sql = "SELECT \"table\" FROM pragma_foreign_key_list(?) WHERE \"table\" COLLATE NOCASE NOT IN (SELECT name FROM sqlite_schema)";
-    let missing: Vec<String> =
-        connection.prepare(sql)?.query_map([child], |row| row.get(0))?.collect::<Result<_, _>>()?;
-    match missing.into_iter().filter(|name| !earlier.iter().any(|it| it.eq_ignore_ascii_case(name))).min() {
-        Some(parent) => Err(Error::refused(format!(
-            "{child} would refer to the missing table {parent}. To rebuild a table, create the new one under another name, and rename it last"
-        ))),
-        None => Ok(()),
     }
 }

@@ -32,3 +32,14 @@ pub(crate) fn edited(version: usize, owner: &str, more: &str) -> Error {
 pub(crate) fn name(version: usize) -> String {
     if version == 0 { "`SqlApp::SCHEMA`".to_owned() } else { format!("migration {version}") }
 }
+
+/// Whether two scripts differ at most in their line endings, which depend on the checkout.
+pub(crate) fn is_same(one: &str, other: &str) -> bool {
+    one == other || one.lines().eq(other.lines()) && one.ends_with('\n') == other.ends_with('\n')
+}
+
+/// The script as it is, with LF, and with CRLF.
+pub(crate) fn spellings(sql: &str) -> [String; 3] {
+    let unix = sql.replace("\r\n", "\n");
+    [sql.to_owned(), unix.clone(), unix.replace('\n', "\r\n")]
+}

@@ -1,40 +1,28 @@
 //! What decides about a command besides its own code: the SQL of the schema and the migrations, and the limits.
 //!
 //! Replicas may run programs that differ in all of these. So a leader writes its own into the log, and every replica uses the latest ones from
-//! there. Until a group's log has the first such entry, commands mean what they meant in release 2078c7b4: each replica uses its own SQL, has no
-//! limit on steps and no math functions in commands, cascades at `DROP TABLE`, and stalls at `with_max_bytes`.
+//! there. Their first byte chooses the [`Rules`].
 //!
 //! ```text
-//!  an entry:  1 │ postcard of (limits, [(version, SQL)])
+//!  log format 5:  1 │ postcard of (steps, room, [(version, SQL)])
+//!  log format 6:  2 │ postcard of (steps, room, quota, [(version, SQL)])
 //! ```
 //!
 //! An entry has only the SQL that differs from what its leader has applied. `_synod_scripts` keeps every text that a version has had.
 
-use core::ops::RangeInclusive;
 use std::borrow::Cow;
-use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, OptionalExtension as _};
-use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::functions::mix;
-use crate::growth::{COPIES, PAGE_BYTES, Room};
-use crate::scripts::{Scripts, edited};
+use crate::limits::Limits;
+use crate::rules::Rules;
+use crate::scripts::{Scripts, edited, is_same, spellings};
+use crate::table::exists;
 
-const FORMAT: u8 = 1;
 /// An entry takes no further scripts once it has this many bytes of SQL. A longer script is replaced by its checksum.
 const SCRIPT_BYTES: usize = 256 << 10;
-/// The estimate of a database's size may be off by a page, or by this part of the remaining room, before the leader corrects it.
-const DRIFT_DIVISOR: u64 = 16;
-/// The room that stays free below the limit, because a row can split pages in several trees.
-const SPARE_BYTES: u64 = 4 * PAGE_BYTES;
-
-/// For how long, and for how many changed rows, a size may be used if no limit is near.
-const RECENT: Duration = Duration::from_millis(20);
-const RECENT_ROWS: u64 = 100;
-/// A small command may always write this much. With less, ordinary commands would need verdicts.
-const MIN_GROWTH: u64 = 16_000_000;
 
 /// `PRAGMA user_version` of a database with settings. Release 2078c7b4 refuses it.
 pub(crate) const DATABASE_FORMAT: i32 = 2;
@@ -44,95 +32,6 @@ const TABLES: &str = "
     INSERT INTO _synod_settings VALUES (x'', 0);
     CREATE TABLE _synod_scripts (version INTEGER NOT NULL, sql TEXT NOT NULL)";
 
-/// What a program asks for.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Options {
-    pub(crate) scripts: Scripts,
-    pub(crate) cache_bytes: u64,
-    pub(crate) max_bytes: Option<u64>,
-    pub(crate) max_steps: u64,
-    pub(crate) max_duration: Duration,
-}
-
-/// The limits that the log has set.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Limits {
-    pub(crate) max_steps: u64,
-    pub(crate) room: Room,
-}
-
-/// The size of this replica's database, and the estimate of its growth at the same entry.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Size {
-    used_bytes: u64,
-    growth: i64,
-    /// When it was read, and how many rows the connection had changed by then.
-    read: Option<(Instant, u64)>,
-}
-
-impl Size {
-    pub(crate) fn of(connection: &Connection, growth: i64) -> Result<Self, Error> {
-        let read = |sql| connection.prepare_cached(sql)?.query_row([], |row| row.get::<_, u64>(0));
-        let pages =
-            read("/*synod*/ PRAGMA page_count")?.saturating_sub(read("/*synod*/ PRAGMA freelist_count")?);
-        Ok(Self {
-            used_bytes: pages * PAGE_BYTES,
-            growth,
-            read: Some((Instant::now(), connection.total_changes())),
-        })
-    }
-
-    /// Whether the database can't have grown much since. SQLite parses `PRAGMA page_count` each time, which is too slow for every small commit.
-    pub(crate) fn is_recent(self, connection: &Connection) -> bool {
-        self.read.is_some_and(|(at, rows)| {
-            at.elapsed() < RECENT && connection.total_changes().saturating_sub(rows) < RECENT_ROWS
-        })
-    }
-
-    /// A command that changes every page writes each one twice.
-    fn rewrite_bytes(self) -> u64 {
-        self.used_bytes.saturating_mul(2)
-    }
-}
-
-impl Limits {
-    /// The limits that this replica sets if it leads.
-    pub(crate) fn wanted(options: &Options, size: Size, free_bytes: u64) -> Self {
-        let ceiling = |max_bytes: u64| {
-            let room = max_bytes.saturating_sub(size.used_bytes + SPARE_BYTES);
-            (max_bytes, size.growth.saturating_add_unsigned(room))
-        };
-        let max_growth = (free_bytes < u64::MAX).then(|| (free_bytes / COPIES).max(MIN_GROWTH));
-        let free_bytes = Some(free_bytes).filter(|free| *free < size.rewrite_bytes());
-        Self {
-            max_steps: options.max_steps,
-            room: Room { ceiling: options.max_bytes.map(ceiling), free_bytes, max_growth },
-        }
-    }
-
-    /// For which free space on the leader's disk these limits are close enough to the wanted ones. `None` if they never are.
-    pub(crate) fn hold_for(self, options: &Options, size: Size) -> Option<RangeInclusive<u64>> {
-        let wanted = Self::wanted(options, size, u64::MAX);
-        let is_close = match (self.room.ceiling, wanted.room.ceiling) {
-            (Some((max_bytes, ceiling)), Some((wanted_bytes, wanted))) => {
-                let drift = PAGE_BYTES.max(wanted.abs_diff(size.growth) / DRIFT_DIVISOR);
-                max_bytes == wanted_bytes && ceiling.abs_diff(wanted) <= drift
-            }
-            (ceiling, wanted) => ceiling == wanted,
-        };
-        let (least, most) = match self.room.free_bytes {
-            Some(free) => (free / 4 * 3, free.min(size.rewrite_bytes()).saturating_mul(2)),
-            None => (size.rewrite_bytes(), u64::MAX),
-        };
-        let (least_for_growth, most_for_growth) = match self.room.max_growth {
-            Some(bytes) => (if bytes > MIN_GROWTH { bytes * 2 } else { 0 }, bytes.saturating_mul(COPIES * 2)),
-            None => (u64::MAX, u64::MAX),
-        };
-        (is_close && self.max_steps == wanted.max_steps)
-            .then(|| least.max(least_for_growth)..=most.min(most_for_growth))
-    }
-}
-
 /// The limits and the total growth, if the log has set any limits.
 pub(crate) fn load(connection: &Connection) -> Result<Option<(Limits, i64)>, Error> {
     if !exist(connection)? {
@@ -140,11 +39,11 @@ pub(crate) fn load(connection: &Connection) -> Result<Option<(Limits, i64)>, Err
     }
     let (limits, growth): (Vec<u8>, i64) =
         connection.query_row("SELECT limits, growth FROM _synod_settings", [], |row| row.try_into())?;
-    Ok(Some((decode(&limits)?, growth)))
+    Ok(Some((decode_limits(&limits).ok_or_else(too_new)?.0, growth)))
 }
 
 pub(crate) fn exist(connection: &Connection) -> Result<bool, Error> {
-    Ok(connection.prepare("SELECT 1 FROM sqlite_schema WHERE name = '_synod_settings'")?.exists([])?)
+    exists(connection, "_synod_settings")
 }
 
 /// The SQL that the log has for this version, if any. For a long script, that must be the program's own.
@@ -153,13 +52,45 @@ pub(crate) fn sql(
     scripts: Scripts,
     version: usize,
 ) -> Result<Option<String>, Error> {
-    match script(connection, version).map_err(Error::into_local)? {
-        Some(checksum) if checksum.starts_with('\0') => match scripts.get(version)? {
-            own if logged_form(own) == checksum => Ok(Some(own.to_owned())),
-            _ => Err(edited(version, "the group's leader", "")),
-        },
-        script => Ok(script),
+    let logged = script(connection, version).map_err(Error::into_local)?;
+    logged.map(|logged| resolve(logged, scripts, version)).transpose()
+}
+
+/// The schema in this entry, if it has one.
+pub(crate) fn schema_in(entry: &[u8], scripts: Scripts) -> Result<Option<String>, Error> {
+    let schema = decode(entry)?.1.into_iter().find(|(version, _)| *version == 0);
+    schema.map(|(_, logged)| resolve(logged.to_owned(), scripts, 0)).transpose()
+}
+
+fn resolve(logged: String, scripts: Scripts, version: usize) -> Result<String, Error> {
+    if !is_checksum(&logged) {
+        return Ok(logged);
     }
+    let own = spellings(scripts.get(version)?).into_iter().find(|own| logged_form(own) == logged);
+    own.ok_or_else(|| edited(version, "the group's leader", ""))
+}
+
+/// Whether the log has this script, with any line endings.
+fn stands_for(logged: &str, sql: &str) -> bool {
+    match is_checksum(logged) {
+        true => spellings(sql).iter().any(|it| logged_form(it) == logged),
+        false => is_same(logged, sql),
+    }
+}
+
+fn is_checksum(logged: &str) -> bool {
+    logged.starts_with('\0')
+}
+
+/// The text with which this database has run a script.
+pub(crate) fn run_script(connection: &Connection, version: usize) -> Result<String, Error> {
+    Ok(connection
+        .query_row("SELECT sql FROM _synod_migrations WHERE version = ?", [version], |row| row.get(0))?)
+}
+
+/// Whether a replica can take this script from the log, whatever its program has.
+pub(crate) fn has_text(connection: &Connection, version: usize) -> Result<bool, Error> {
+    Ok(exist(connection)? && script(connection, version)?.is_some_and(|it| !is_checksum(&it)))
 }
 
 /// The script, or a checksum if it is too long for an entry. No script contains a NUL.
@@ -185,11 +116,14 @@ pub(crate) fn missing_scripts(
     connection: &Connection,
     scripts: Scripts,
     current: usize,
-) -> Result<Vec<(usize, Cow<'static, str>)>, Error> {
+) -> Result<Vec<(usize, String)>, Error> {
     let (exist, mut missing, mut bytes) = (exist(connection)?, Vec::new(), 0);
-    for (version, sql) in scripts.all().map(logged_form).enumerate() {
+    for (version, sql) in scripts.all().enumerate() {
         let logged = if exist { script(connection, version)? } else { None };
-        if logged.is_none_or(|logged| version > current && logged != sql) && bytes < SCRIPT_BYTES {
+        if logged.is_none_or(|logged| version > current && !stands_for(&logged, sql)) && bytes < SCRIPT_BYTES
+        {
+            let run = (version <= current).then(|| run_script(connection, version)).transpose()?;
+            let sql = logged_form(run.as_deref().unwrap_or(sql)).into_owned();
             bytes += sql.len();
             missing.push((version, sql));
         }
@@ -197,17 +131,22 @@ pub(crate) fn missing_scripts(
     Ok(missing)
 }
 
-pub(crate) fn entry(limits: Limits, scripts: &[(usize, Cow<'_, str>)]) -> Result<Vec<u8>, Error> {
-    encode(&(limits, scripts))
+pub(crate) fn entry(limits: Limits, scripts: &[(usize, String)]) -> Result<Vec<u8>, Error> {
+    postcard::to_extend(scripts, encode_limits(limits)?).map_err(Error::local)
 }
 
 /// Applies an entry to a database of the version `current`.
 pub(crate) fn adopt(connection: &Connection, entry: &[u8], current: usize) -> Result<(), Error> {
-    let (limits, scripts): (Limits, Vec<(usize, &str)>) = decode(entry)?;
-    if !exist(connection)? {
+    let (limits, scripts) = decode(entry)?;
+    // A former leader may not have applied the change of the rules when it proposed this.
+    let rules = load(connection)?.map(|(it, _)| it.rules);
+    if rules == Some(Rules::Current) && limits.rules != Rules::Current {
+        return Ok(());
+    }
+    if rules.is_none() {
         connection.execute_batch(&format!("PRAGMA user_version = {DATABASE_FORMAT}; {TABLES}"))?;
     }
-    connection.execute("UPDATE _synod_settings SET limits = ?", [encode(&limits)?])?;
+    connection.execute("UPDATE _synod_settings SET limits = ?", [encode_limits(limits)?])?;
     for (version, sql) in scripts {
         if version <= current {
             if script(connection, version)?.is_some() {
@@ -215,8 +154,7 @@ pub(crate) fn adopt(connection: &Connection, entry: &[u8], current: usize) -> Re
                 continue;
             }
             // This replica has taken the script from its own program.
-            let select = "SELECT sql FROM _synod_migrations WHERE version = ?";
-            if logged_form(&connection.query_row(select, [version], |row| row.get::<_, String>(0))?) != sql {
+            if !stands_for(sql, &run_script(connection, version)?) {
                 return Err(edited(version, "the group's leader", ", and rebuild this database"));
             }
         }
@@ -226,12 +164,32 @@ pub(crate) fn adopt(connection: &Connection, entry: &[u8], current: usize) -> Re
     Ok(())
 }
 
-fn encode(value: &impl Serialize) -> Result<Vec<u8>, Error> {
-    postcard::to_extend(value, vec![FORMAT]).map_err(Error::local)
+fn encode_limits(Limits { rules, max_steps, room, quota }: Limits) -> Result<Vec<u8>, Error> {
+    match rules {
+        Rules::Current => postcard::to_extend(&(max_steps, room, quota), vec![2]),
+        Rules::Release4 | Rules::Release5 => postcard::to_extend(&(max_steps, room), vec![1]),
+    }
+    .map_err(Error::local)
 }
 
-fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Error> {
-    let read = bytes.strip_prefix(&[FORMAT]).and_then(|it| postcard::take_from_bytes(it).ok());
-    let whole = read.filter(|(_, rest)| rest.is_empty()).map(|(value, _)| value);
-    whole.ok_or_else(|| Error::local("the group's settings need a newer synod-sqlite"))
+fn decode_limits(bytes: &[u8]) -> Option<(Limits, &[u8])> {
+    let ((format, max_steps, room), rest) = postcard::take_from_bytes::<(u8, _, _)>(bytes).ok()?;
+    let (rules, (quota, rest)) = match format {
+        1 => (Rules::Release5, (None, rest)),
+        2 => (Rules::Current, postcard::take_from_bytes(rest).ok()?),
+        _ => return None,
+    };
+    Some((Limits { rules, max_steps, room, quota }, rest))
+}
+
+type Entry<'a> = (Limits, Vec<(usize, &'a str)>);
+
+fn decode(entry: &[u8]) -> Result<Entry<'_>, Error> {
+    let (limits, rest) = decode_limits(entry).ok_or_else(too_new)?;
+    let Ok((scripts, [])) = postcard::take_from_bytes(rest) else { return Err(too_new()) };
+    Ok((limits, scripts))
+}
+
+fn too_new() -> Error {
+    Error::local("the group's settings need a newer synod-sqlite")
 }

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! Indexes, views and triggers follow all rows, so no trigger fires during a restore. They keep their order, because it breaks ties in the
-//! query planner and orders triggers.
+//! query planner and orders triggers. `VACUUM` keeps only the order within each kind of object, so version 3 sorts by kind.
 
 use std::io::{self, BufReader, BufWriter, Read, Write};
 
@@ -18,12 +18,15 @@ use rusqlite::Connection;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 
 use crate::error::Error;
-use crate::settings;
+use crate::rules::Rules;
+use crate::syntax::{Tokens, unquote};
 use crate::table::{Table, quote};
+use crate::{settings, statistics};
 
 const MAGIC: &[u8; 8] = b"SYNODSQL";
-/// A database with [settings](crate::settings) or virtual tables has the second version, which release 2078c7b4 refuses.
-const VERSIONS: [u8; 2] = [1, 2];
+/// A database with [settings](crate::settings) or virtual tables has version 2, which release 2078c7b4 refuses. Release 5a67fd69 refuses version 3,
+/// which has the current rules or [statistics].
+const VERSIONS: [u8; 3] = [1, 2, 3];
 const BUFFER_BYTES: usize = 64 << 10;
 
 const END: u8 = 0;
@@ -52,22 +55,26 @@ pub(crate) fn write_tables<W: Write>(
     end_table: fn(&mut BufWriter<W>, &str) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
-    let tables = Table::list(connection).map_err(failed)?;
-    let is_new = tables.iter().any(|it| it.is_virtual) || settings::exist(connection).map_err(failed)?;
-    let [old, new] = VERSIONS;
+    let mut tables = Table::list(connection).map_err(failed)?;
+    let rules = settings::load(connection).map_err(failed)?.map(|(limits, _)| limits.rules);
+    let is_canonical = rules == Some(Rules::Current) || tables.iter().any(|it| it.name == statistics::TABLE);
+    let is_new = tables.iter().any(|it| it.is_virtual) || rules.is_some();
     out.write_all(MAGIC)?;
-    out.write_all(&[if is_new { new } else { old }])?;
+    out.write_all(&[if is_canonical { 3 } else { 1 + u8::from(is_new) }])?;
+    tables.sort_by_key(|it| is_canonical && it.is_virtual);
     for table in tables {
         write_bytes(&mut out, DEFINITION, table.definition.as_bytes())?;
         if !table.is_virtual {
-            write_rows(connection, &table.name, &mut out)?;
+            write_rows(connection, &table.name, is_canonical, &mut out)?;
         }
         end_table(&mut out, &table.name)?;
     }
-    write_rows(connection, SEQUENCES, &mut out)?;
+    write_rows(connection, SEQUENCES, is_canonical, &mut out)?;
     end_table(&mut out, SEQUENCES)?;
-    let others = "SELECT sql FROM sqlite_schema WHERE type != 'table' AND sql IS NOT NULL ORDER BY rowid";
-    for definition in strings(connection, others).map_err(failed)? {
+    let order = if is_canonical { "type != 'index', rowid" } else { "rowid" };
+    let others =
+        format!("SELECT sql FROM sqlite_schema WHERE type != 'table' AND sql IS NOT NULL ORDER BY {order}");
+    for definition in strings(connection, &others).map_err(failed)? {
         write_bytes(&mut out, DEFINITION, definition.as_bytes())?;
     }
     end_table(&mut out, "sqlite_schema")?;
@@ -93,8 +100,8 @@ pub(crate) fn restore(connection: &Connection, input: &mut dyn Read) -> Result<(
     let (mut insert, mut buffer) = (None, Vec::new());
     loop {
         match (read_array(input)?, &mut insert) {
-            // Virtual tables forget what they have read before their rows arrived.
-            ([END], _) => return Ok(connection.execute_batch("PRAGMA writable_schema = RESET")?),
+            // This reloads the schema, so virtual tables also forget what they have read before their rows arrived.
+            ([END], _) => return statistics::install(connection),
             ([DEFINITION], _) => define(connection, read_text(input, &mut buffer)?)?,
             ([TABLE], _) => {
                 let name = read_text(input, &mut buffer)?;
@@ -114,15 +121,17 @@ pub(crate) fn restore(connection: &Connection, input: &mut dyn Read) -> Result<(
     }
 }
 
-/// Runs a `CREATE` statement. The tables behind a virtual one have their own definitions in the snapshot.
+/// Runs a `CREATE` statement. A virtual table is only entered into the schema, as by SQLite's `.dump`. The tables behind it have their own
+/// definitions, which come first after a `VACUUM`.
 fn define(connection: &Connection, sql: &str) -> Result<(), Error> {
-    connection.execute(sql, [])?;
-    if sql.starts_with("CREATE VIRTUAL ") {
-        for behind in Table::list(connection)?.iter().rev().take_while(|it| !it.is_virtual) {
-            connection.execute(&format!("DROP TABLE {}", quote(&behind.name)), [])?;
-        }
-    }
-    Ok(())
+    let Some(name) = sql.strip_prefix("CREATE VIRTUAL TABLE ").and_then(|rest| Tokens(rest).next()) else {
+        return Ok(connection.execute(sql, []).map(drop)?);
+    };
+    connection.execute_batch("PRAGMA writable_schema = ON")?;
+    let entered =
+        connection.execute("INSERT INTO sqlite_schema VALUES ('table', ?1, ?1, 0, ?2)", (unquote(name), sql));
+    connection.execute_batch("PRAGMA writable_schema = RESET")?;
+    Ok(entered.map(drop)?)
 }
 
 /// Wraps an error of the database, so that the caller of `write` can tell it from one of `out`.
@@ -134,9 +143,20 @@ fn strings(connection: &Connection, sql: &str) -> rusqlite::Result<Vec<String>> 
     connection.prepare(sql)?.query_map([], |row| row.get(0))?.collect()
 }
 
-fn write_rows(connection: &Connection, table: &str, out: &mut impl Write) -> io::Result<()> {
+fn write_rows(
+    connection: &Connection,
+    table: &str,
+    is_canonical: bool,
+    out: &mut impl Write,
+) -> io::Result<()> {
     write_bytes(out, TABLE, table.as_bytes())?;
-    let select = Table::describe(connection, table).map_err(failed)?.select;
+    let select = match table {
+        // `VACUUM` closes the gaps between these rowids, which the application doesn't use.
+        SEQUENCES | "_synod_scripts" if is_canonical => {
+            format!("SELECT *, row_number() OVER (ORDER BY rowid) FROM main.{table} ORDER BY rowid")
+        }
+        _ => Table::describe(connection, table).map_err(failed)?.select,
+    };
     let mut select = connection.prepare(&select).map_err(failed)?;
     let (columns, mut rows) = (select.column_count(), select.raw_query());
     while let Some(row) = rows.next().map_err(failed)? {

@@ -1,9 +1,7 @@
-//! Finds the SQL that SQLite's authorizer doesn't report.
-//!
-//! The commands of a batch share a transaction, and replicas cut the log into different batches. So nothing may act on the transaction as a
-//! whole. The conflict resolution `ROLLBACK` would undo other commands, and a deferred foreign key would fail at their commit.
+//! Reads as much of SQL as is needed where SQLite's authorizer reports nothing.
 
 use crate::error::Error;
+use crate::rules::Rules;
 
 const STATEMENTS: [&str; 7] = ["SELECT", "INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "VALUES"];
 
@@ -11,6 +9,7 @@ const NO_ROLLBACK: &str =
     "ROLLBACK would undo other commands too; use ABORT, and return the error to undo this command";
 const NO_DEFERRED: &str = "deferred foreign keys aren't supported, because commands share a transaction";
 
+/// What earlier rules refuse, because it acts on the transaction that a batch of commands shares.
 const FORBIDDEN: [([&str; 3], &str); 5] = [
     (["INSERT", "OR", "ROLLBACK"], NO_ROLLBACK),
     (["UPDATE", "OR", "ROLLBACK"], NO_ROLLBACK),
@@ -20,19 +19,27 @@ const FORBIDDEN: [([&str; 3], &str); 5] = [
 ];
 
 /// Checks a statement of a command or a query.
-pub(crate) fn check_statement(sql: &str) -> Result<(), Error> {
+pub(crate) fn check_statement(sql: &str, rules: Rules, is_command: bool) -> Result<(), Error> {
     let first = Tokens(sql).next().unwrap_or_default();
-    if !STATEMENTS.iter().any(|it| it.eq_ignore_ascii_case(first)) {
-        let allowed = STATEMENTS.join(", ");
+    let more: &[&str] = match (is_command, rules) {
+        (false, _) => &["EXPLAIN", "PRAGMA"],
+        (true, Rules::Current) => &["ANALYZE"],
+        (true, Rules::Release4 | Rules::Release5) => &[],
+    };
+    if !STATEMENTS.iter().chain(more).any(|it| it.eq_ignore_ascii_case(first)) {
+        let allowed = [&STATEMENTS, more].concat().join(", ");
         return Err(Error::refused(format!("a statement must begin with one of {allowed}, not {first:?}")));
     }
-    check_script(sql)
+    check_script(sql, rules)
 }
 
 /// Checks a schema or a migration.
-pub(crate) fn check_script(sql: &str) -> Result<(), Error> {
+pub(crate) fn check_script(sql: &str, rules: Rules) -> Result<(), Error> {
     if sql.contains('\0') {
         return Err(Error::refused("SQL must not contain a NUL character"));
+    }
+    if rules == Rules::Current {
+        return Ok(());
     }
     let mut recent = [""; 3];
     for token in Tokens(sql) {
@@ -44,6 +51,75 @@ pub(crate) fn check_script(sql: &str) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+/// The statements of a script, each with its semicolon. As for `sqlite3_complete`, a trigger ends with `; END ;`.
+pub(crate) fn statements(mut script: &str) -> impl Iterator<Item = &str> {
+    core::iter::from_fn(move || {
+        let mut tokens = Tokens(script);
+        let is_among = |words: &[&str], token: &str| words.iter().any(|it| it.eq_ignore_ascii_case(token));
+        tokens.clone().next()?;
+        let kind = tokens.clone().find(|it| !is_among(&["EXPLAIN", "CREATE", "TEMP", "TEMPORARY"], it));
+        let (is_trigger, mut recent) = (kind.is_some_and(|it| is_among(&["TRIGGER"], it)), ("", ""));
+        for token in tokens.by_ref() {
+            if token == ";" && (!is_trigger || recent.0 == ";" && is_among(&["END"], recent.1)) {
+                break;
+            }
+            recent = (recent.1, token);
+        }
+        let statement;
+        (statement, script) = script.split_at_checked(script.len() - tokens.0.len())?;
+        Some(statement)
+    })
+}
+
+/// A name or a string without its quotes.
+pub(crate) fn unquote(token: &str) -> String {
+    let inner = token.get(1..token.len().saturating_sub(1)).unwrap_or_default();
+    match token.get(..1) {
+        Some("[") => inner.to_owned(),
+        Some(quote @ ("\"" | "'" | "`")) => inner.replace(&quote.repeat(2), quote),
+        _ => token.to_owned(),
+    }
+}
+
+/// How a pragma reads a boolean.
+pub(crate) fn is_true(value: &str) -> bool {
+    ["on", "true", "yes"].iter().any(|it| it.eq_ignore_ascii_case(value))
+        || value.parse().is_ok_and(|it: u8| it > 0)
+}
+
+pub(crate) fn is_analyze(sql: &str) -> bool {
+    Tokens(sql).next().is_some_and(|it| it.eq_ignore_ascii_case("ANALYZE"))
+}
+
+/// What statements write themselves, without their triggers.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Writes {
+    AtMostDeletions,
+    Updates,
+    Insertions,
+}
+
+impl Writes {
+    pub(crate) fn of(sql: &str) -> Self {
+        let has = |word| Tokens(sql).any(|it| it.eq_ignore_ascii_case(word));
+        [("INTO", Self::Insertions), ("UPDATE", Self::Updates)]
+            .into_iter()
+            .find_map(|(word, writes)| has(word).then_some(writes))
+            .unwrap_or(Self::AtMostDeletions)
+    }
+}
+
+pub(crate) fn has_deferred_key(sql: &str) -> bool {
+    has_pair(sql, ["INITIALLY", "DEFERRED"])
+}
+
+/// A definition from the token `first` on, in a form that doesn't depend on spaces, or on the case and quotes of names.
+pub(crate) fn words_from(first: &str, sql: &str) -> String {
+    let plain =
+        |it: &str| if it.starts_with('\'') { it.to_owned() } else { unquote(it).to_ascii_lowercase() };
+    Vec::from_iter(Tokens(sql).skip_while(|it| !it.eq_ignore_ascii_case(first)).map(plain)).join(" ")
 }
 
 pub(crate) fn drops_table(sql: &str) -> bool {
@@ -80,7 +156,8 @@ fn has_pair(sql: &str, [first, second]: [&str; 2]) -> bool {
 }
 
 /// Words, quoted text and single other characters, without spaces and comments.
-struct Tokens<'a>(&'a str);
+#[derive(Clone)]
+pub(crate) struct Tokens<'a>(pub(crate) &'a str);
 
 impl<'a> Iterator for Tokens<'a> {
     type Item = &'a str;
@@ -92,13 +169,21 @@ impl<'a> Iterator for Tokens<'a> {
             let until = |start: usize, end: &str| {
                 text.get(start..).and_then(|it| it.find(end)).map_or(text.len(), |at| start + at + end.len())
             };
+            // A doubled quote stands for itself.
+            let quoted = |quote: &str| {
+                let mut len = until(1, quote);
+                while text.get(len..).is_some_and(|rest| rest.starts_with(quote)) {
+                    len = until(len + 1, quote);
+                }
+                len
+            };
             let (len, is_comment) = match text.as_bytes() {
                 [] => return None,
                 [b'-', b'-', ..] => (until(2, "\n"), true),
                 [b'/', b'*', ..] => (until(2, "*/"), true),
-                [b'\'', ..] => (until(1, "'"), false),
-                [b'"', ..] => (until(1, "\""), false),
-                [b'`', ..] => (until(1, "`"), false),
+                [b'\'', ..] => (quoted("'"), false),
+                [b'"', ..] => (quoted("\""), false),
+                [b'`', ..] => (quoted("`"), false),
                 [b'[', ..] => (until(1, "]"), false),
                 bytes => (bytes.iter().take_while(|it| is_in_word(**it)).count().max(1), false),
             };

@@ -21,7 +21,7 @@ pub(crate) struct Table {
 pub(crate) struct Listed {
     pub(crate) name: String,
     pub(crate) definition: String,
-    /// Such a table keeps its rows in ordinary ones, which follow it.
+    /// Such a table keeps its rows in ordinary ones.
     pub(crate) is_virtual: bool,
 }
 
@@ -92,4 +92,14 @@ fn key_without_rowid(connection: &Connection, table: &str) -> Result<Vec<String>
 
 pub(crate) fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// A table that lacks a row to which this one refers.
+pub(crate) fn missing_parent(connection: &Connection, child: &str) -> Result<Option<String>, Error> {
+    Ok(connection
+        .query_row("SELECT min(parent) FROM pragma_foreign_key_check(?)", [child], |row| row.get(0))?)
+}
+
+pub(crate) fn exists(connection: &Connection, table: &str) -> Result<bool, Error> {
+    Ok(connection.prepare("SELECT 1 FROM sqlite_schema WHERE name = ?")?.exists([table])?)
 }

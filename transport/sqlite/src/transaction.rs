@@ -2,11 +2,15 @@
 
 use core::fmt;
 
+use rusqlite::fallible_iterator::FallibleIterator as _;
 use rusqlite::{Connection, Params, Row, Statement};
 
+use crate::authorizer::{Author, is_own};
 use crate::error::Error;
-use crate::guard::{Author, Guard};
-use crate::syntax::check_statement;
+use crate::guard::Guard;
+use crate::rules::Rules;
+use crate::statistics;
+use crate::syntax::{self, check_statement};
 
 /// The prefix of our own cached statements. They were prepared without restrictions, so the application must not get them from the cache.
 pub(crate) const OWN: &str = "/*synod*/";
@@ -17,14 +21,16 @@ const VALUE_BYTES: usize = 8;
 
 /// Runs the SQL of a command or a query.
 ///
-/// Each method takes one `SELECT`, `INSERT`, `UPDATE` or `DELETE` statement, and its parameters as in [`rusqlite`]. Prepared statements are
-/// cached. A statement that fails with a deterministic error is undone as usual in SQLite, and the command may continue. After a
+/// Each method takes one `SELECT`, `INSERT`, `UPDATE` or `DELETE` statement, and its parameters as in [`rusqlite`]. A command may also run `ANALYZE`, and a query
+/// `EXPLAIN` or a `PRAGMA` that only reads.
+/// Prepared statements are cached. A statement that fails with a deterministic error is undone as usual in SQLite, and the command may continue. After a
 /// [local](Error::is_local) error, all further statements fail and the replica stalls, whatever the command returns.
 pub struct Transaction {
     pub(crate) connection: Connection,
     pub(crate) guard: Guard,
     /// How many migrations the database has.
     pub(crate) version: usize,
+    pub(crate) rules: Rules,
     pub(crate) is_writable: bool,
     /// Whether [`MAX_RESULT_BYTES`] applies.
     pub(crate) limits_results: bool,
@@ -32,7 +38,7 @@ pub struct Transaction {
 
 impl Transaction {
     pub(crate) fn new(connection: Connection, guard: Guard, version: usize) -> Self {
-        Self { connection, guard, version, is_writable: false, limits_results: false }
+        Self { connection, guard, version, rules: Rules::Current, is_writable: false, limits_results: false }
     }
 
     /// Runs a statement, and returns how many rows it has inserted, updated or deleted.
@@ -44,7 +50,7 @@ impl Transaction {
             let mut rows = statement.query(params)?;
             while rows.next()?.is_some() {}
             drop(rows);
-            Ok(if statement.readonly() { 0 } else { self.connection.changes() })
+            Ok(if statement.readonly() || syntax::is_analyze(sql) { 0 } else { self.connection.changes() })
         })
     }
 
@@ -136,14 +142,83 @@ impl Transaction {
         sql: &str,
         run: impl FnOnce(&mut Statement<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
+        if self.is_writable && self.rules == Rules::Current && syntax::is_analyze(sql) {
+            return self.analyze(sql, run);
+        }
         self.check(sql)?;
-        self.guard.run(Author::Application, || {
-            let mut statement = self.connection.prepare_cached(sql)?;
-            if !self.is_writable && !statement.readonly() {
+        check_statement(sql, self.rules, self.is_writable)?;
+        if self.is_writable {
+            return self.run_as(Author::Command, || {
+                self.guard.count(&mut *self.connection.prepare_cached(sql)?, run)
+            });
+        }
+        self.guard.run(Author::Query, || {
+            // A query may read more than a command, so no command may find it in the cache.
+            let mut statement = self.connection.prepare_cached(&[OWN, "/*query*/", sql].concat())?;
+            if !statement.readonly() {
                 return Err(Error::refused("a query can't write; send a command"));
             }
             self.guard.count(&mut statement, run)
         })
+    }
+
+    /// It writes SQLite's own tables, as a script does. They are [captured](crate::statistics) at once, because an R-tree
+    /// that was opened earlier would plan with the old ones.
+    fn analyze<T>(
+        &self,
+        sql: &str,
+        run: impl FnOnce(&mut Statement<'_>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        if syntax::statements(sql).nth(1).is_some() {
+            return Err(rusqlite::Error::MultipleStatement.into());
+        }
+        syntax::check_script(sql, self.rules)?;
+        // Such tables would differ after a restart.
+        let mut names = syntax::Tokens(sql).map(syntax::unquote);
+        if names.any(|it| it.eq_ignore_ascii_case("temp") || is_own(&it)) {
+            return Err(Error::refused("temporary and reserved tables can't be analysed"));
+        }
+        self.guard.lock().has_analyzed = true;
+        self.check(sql)?;
+        let analyzed =
+            self.run_as(Author::Script, || self.guard.count(&mut self.connection.prepare(sql)?, run));
+        if self.guard.obstacle(true).is_none() {
+            let capture = || self.flush_virtual_tables().and_then(|()| statistics::capture(&self.connection));
+            self.guard.run(Author::Synod, capture).inspect_err(|error| self.guard.fail(error))?;
+            self.connection.flush_prepared_statement_cache();
+            self.guard.lock().has_statistics = true;
+        }
+        analyzed
+    }
+
+    /// Unlike `execute_batch`, this runs each statement to its end, where a write with `RETURNING` can still fail.
+    pub(crate) fn run_all(&self, author: Author, sql: &str) -> Result<(), Error> {
+        self.run_as(author, || {
+            let mut batch = rusqlite::Batch::new(&self.connection, sql);
+            while let Some(mut statement) = batch.next()? {
+                self.guard.count(&mut statement, |statement| {
+                    let mut rows = statement.query([])?;
+                    while rows.next()?.is_some() {}
+                    Ok(())
+                })?;
+            }
+            Ok(())
+        })
+    }
+
+    /// The conflict resolution `ROLLBACK` ends the command. The replica then repeats the earlier ones of its batch.
+    fn run_as<T>(&self, author: Author, run: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        self.guard.run(author, run).inspect_err(|error| {
+            if !error.is_local() && self.connection.is_autocommit() {
+                self.guard.stop(error);
+            }
+        })
+    }
+
+    /// Full-text indexes keep changes in memory until the next savepoint.
+    pub(crate) fn flush_virtual_tables(&self) -> Result<(), Error> {
+        self.guard.run(Author::Synod, || self.own("/*synod*/ SAVEPOINT _synod_flush", []))?;
+        self.own("/*synod*/ RELEASE _synod_flush", [])
     }
 
     fn check(&self, sql: &str) -> Result<(), Error> {
@@ -158,7 +233,7 @@ impl Transaction {
         if sql.trim_start().starts_with(OWN) {
             return Err(Error::refused(format!("the comment {OWN} is reserved")));
         }
-        check_statement(sql)
+        Ok(())
     }
 
     /// Runs one of our own frequent statements.

@@ -14,6 +14,10 @@ use crate::error::Error;
 const PAUSE: Duration = Duration::from_millis(1);
 /// What the progress handler may count beyond the steps of a small command. It includes parsing, and the statements inside virtual tables.
 const TICK_SLACK: u64 = 250_000;
+/// Even the shortest row changes a page.
+const LEAST_VALUE_BYTES: u64 = 4096;
+/// A node admits commands only with this much free space. One that finds less has met another writer, such as a snapshot.
+const ADMITTED_BYTES: u64 = 384 << 10;
 
 /// The steps of a small command, and the length of its values and rows.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +31,12 @@ impl Bounds {
     pub(crate) fn for_room(bytes: u64) -> Self {
         let steps = bytes.isqrt() / 2;
         Self { steps, value_bytes: 8 * steps }
+    }
+
+    /// Trades steps for length, so that a command can store its own content.
+    pub(crate) fn for_command(self, command_bytes: u64) -> Self {
+        let value_bytes = self.value_bytes.max(command_bytes.saturating_mul(2)).max(LEAST_VALUE_BYTES);
+        Self { steps: self.steps.saturating_mul(self.value_bytes) / value_bytes, value_bytes }
     }
 }
 
@@ -56,6 +66,8 @@ struct Watch {
     looked: Instant,
     free_bytes: u64,
     written_bytes: Option<u64>,
+    /// The free space at which the command was ended.
+    left_bytes: Option<u64>,
 }
 
 impl Trial {
@@ -80,6 +92,11 @@ impl Trial {
         if !self.may_give_up(counts) || self.watch.as_ref().is_some_and(|it| it.looked.elapsed() < PAUSE) {
             return Ok(());
         }
+        self.look()
+    }
+
+    /// The same without a pause, for a command that may be given up.
+    pub(crate) fn look(&mut self) -> Result<(), Error> {
         let directory = self.database.parent().unwrap_or(&self.database);
         let (now, free_bytes) = (Instant::now(), fs4::available_space(directory)?);
         let watch = self.watch.get_or_insert_with(|| Watch {
@@ -87,9 +104,11 @@ impl Trial {
             looked: now,
             free_bytes,
             written_bytes: written_bytes(),
+            left_bytes: None,
         });
         watch.looked = now;
         if watch.has_taken_half(free_bytes) {
+            watch.left_bytes = Some(free_bytes);
             return Err(no_room());
         }
         if now - watch.begun > self.max_duration {
@@ -100,13 +119,24 @@ impl Trial {
         }
         Ok(())
     }
+
+    /// Whether the command has failed because others have taken nearly all space. `is_full` says that a write has failed.
+    pub(crate) fn was_crowded_out(&self, is_full: bool) -> bool {
+        self.watch.as_ref().is_some_and(|watch| {
+            let room = |left: u64| watch.own_bytes().map_or(watch.free_bytes, |own| own.saturating_add(left));
+            watch.left_bytes.or(is_full.then_some(0)).is_some_and(|left| room(left) < ADMITTED_BYTES)
+        })
+    }
 }
 
 impl Watch {
     /// A snapshot may have taken the space instead. A command that has written far less than what remains isn't blamed for that.
     fn has_taken_half(&self, free_bytes: u64) -> bool {
-        let own_bytes = || written_bytes()?.checked_sub(self.written_bytes?);
-        free_bytes < self.free_bytes / 2 && own_bytes().is_none_or(|own| own > free_bytes / 2)
+        free_bytes < self.free_bytes / 2 && self.own_bytes().is_none_or(|own| own > free_bytes / 2)
+    }
+
+    fn own_bytes(&self) -> Option<u64> {
+        written_bytes()?.checked_sub(self.written_bytes?)
     }
 }
 
@@ -135,7 +165,13 @@ mod tests {
         let write = || std::fs::write(&file, vec![1; 100_000]).unwrap();
         write();
         let now = Instant::now();
-        let watch = Watch { begun: now, looked: now, free_bytes: 150_000, written_bytes: written_bytes() };
+        let watch = Watch {
+            begun: now,
+            looked: now,
+            free_bytes: 150_000,
+            written_bytes: written_bytes(),
+            left_bytes: None,
+        };
         std::thread::scope(|scope| scope.spawn(write).join().unwrap());
         assert_eq!(watch.has_taken_half(50_000), watch.written_bytes.is_none());
         write();

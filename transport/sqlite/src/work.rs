@@ -78,6 +78,20 @@ impl Work {
         self.check(self.done)
     }
 
+    pub(crate) fn steps(&self) -> u64 {
+        self.done.max(self.ticks)
+    }
+
+    /// See [`Trial::look`].
+    pub(crate) fn look(&mut self) -> Result<(), Error> {
+        self.trial.as_mut().map_or(Ok(()), Trial::look).inspect_err(|_| self.is_exhausted = true)
+    }
+
+    /// See [`Trial::was_crowded_out`].
+    pub(crate) fn was_crowded_out(&self, is_full: bool) -> bool {
+        self.trial.as_ref().is_some_and(|it| it.was_crowded_out(is_full))
+    }
+
     fn counts(&self) -> Counts {
         Counts { steps: self.done.saturating_add(self.running.unwrap_or(0)), ticks: self.ticks }
     }

@@ -132,7 +132,16 @@ async fn a_command_that_outgrows_the_disks_is_refused() {
     ];
     for group in GROUPS {
         let cluster = Cluster::with_rows(group, 1000).await;
-        let call = async |sql: &str| cluster.client.call(&script(&[sql])).await;
+        // For a moment after each refusal, the nodes may still take their disks for full.
+        let call = async |sql: &str| {
+            let mut reply = Ok(String::new());
+            until(async || {
+                reply = cluster.client.call(&script(&[sql])).await;
+                !matches!(reply, Err(CallError::DiskFull { .. }))
+            })
+            .await;
+            reply
+        };
         for (round, sql) in too_large.iter().cycle().take(2 * too_large.len()).enumerate() {
             if round == too_large.len() {
                 cluster.nodes[0].stop().await;
@@ -140,7 +149,6 @@ async fn a_command_that_outgrows_the_disks_is_refused() {
             let refusal = call(sql).await;
             let has_advice = matches!(&refusal, Err(CallError::Refused(why)) if why.contains("split it up"));
             assert!(has_advice, "{sql}: {refusal:?}");
-            // For a moment, the nodes may still take their disks for full.
             until(async || call("INSERT INTO t (v) VALUES (random())").await.is_ok()).await;
         }
         assert_eq!(call("SELECT count(*) FROM t").await.unwrap(), "1010");
@@ -463,10 +471,13 @@ fn only_sql_and_too_many_other_changes_stall_a_replica_without_a_free_byte() {
         let entries = Vec::from_iter((rig.replica.last() + 1..).take(count).map(entry));
         rig.replica.apply(&entries, &mut Vec::new())
     };
-    for (disk, has_sql) in [("/dev/shm/0", true), ("/dev/shm/1", false)] {
+    for (disk, (log_format, has_sql)) in
+        [(5, true), (5, false), (6, true), (6, false)].into_iter().enumerate()
+    {
+        let disk = &format!("/dev/shm/{disk}");
         let mut rig = Rig::<Plain>::open(app(), tempfile::tempdir_in(disk).unwrap()).unwrap();
-        // On a tight disk, this command leaves a checkpoint due, so that each entry gets a commit of its own.
-        rig.free_bytes = Some(0);
+        // In log format 5, this command leaves a checkpoint due, so that each entry gets a commit of its own.
+        (rig.free_bytes, rig.log_format) = (Some(0), log_format);
         rig.run("WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 10) INSERT INTO t (v) SELECT i FROM n");
         rig.outsider().query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(())).unwrap();
         let ballast = Path::new(disk).join("ballast");
@@ -485,4 +496,32 @@ fn only_sql_and_too_many_other_changes_stall_a_replica_without_a_free_byte() {
         let before = rig.snapshot();
         assert!(rig.restart::<Plain>().unwrap().snapshot() == before);
     }
+}
+
+#[synod_slow::slow]
+#[test]
+fn a_command_waits_briefly_for_space_that_another_writer_has_taken() {
+    if !is_inside() {
+        return;
+    }
+    let mut rig = Rig::<Plain>::open(app(), tempfile::tempdir_in("/dev/shm/0").unwrap()).unwrap();
+    rig.free_bytes = Some(6 << 20);
+    rig.run("INSERT INTO t (v) VALUES (1), (2)");
+    let ballast = Path::new("/dev/shm/0/ballast");
+    for (value, lasts) in [(1, false), (2, true)] {
+        let delete = [script(&[&format!("DELETE FROM t WHERE v = {value}")])];
+        rig.outsider().query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(())).unwrap();
+        take_each_byte(ballast);
+        assert!(rig.batch(&delete).1.unwrap().contains("full"));
+        if !lasts {
+            std::fs::remove_file(ballast).unwrap();
+        }
+        let mut replies = Vec::new();
+        synod_kit::until(|| {
+            replies = rig.batch(&delete).0;
+            !replies.is_empty()
+        });
+        assert_eq!(replies[0].as_ref().is_err_and(|why| why.contains("free disk space")), lasts);
+    }
+    assert_eq!(rig.query("SELECT v FROM t"), "2");
 }

@@ -85,6 +85,9 @@ fn a_file_that_does_not_fit_the_schema_is_refused() {
         ("ALTER TABLE prices DROP cents; ALTER TABLE prices ADD cents TEXT", "prices.cents TEXT"),
         ("DROP TABLE search; CREATE VIRTUAL TABLE search USING fts5(name, tokenize = porter)", "porter"),
         ("DROP INDEX by_name; INSERT INTO items (name) VALUES ('tea')", "UNIQUE constraint failed"),
+        ("CREATE UNIQUE INDEX by_stock ON items (stock)", "unique index by_stock on items (stock)"),
+        ("CREATE UNIQUE INDEX lowered ON items (lower(name))", "unique index lowered"),
+        ("DROP INDEX by_name; CREATE UNIQUE INDEX by_name ON items (name COLLATE NOCASE)", "index by_name"),
         ("INSERT INTO prices VALUES (7, 1)", "missing rows of items"),
         ("INSERT INTO items (id) VALUES (9223372036854775807)", "random rowids"),
     ] {
@@ -95,6 +98,17 @@ fn a_file_that_does_not_fit_the_schema_is_refused() {
         assert!(error.contains(reason), "{change}: {error}");
         assert_eq!(directory.path().read_dir().unwrap().count(), 1);
     }
+}
+
+#[synod_slow::slow]
+#[test]
+fn an_index_that_forbids_nothing_more_is_only_reported() {
+    let (directory, (log, _capture)) = (tempfile::tempdir().unwrap(), crate::log::Log::capture());
+    let indexes = "DROP INDEX by_name; CREATE UNIQUE INDEX renamed ON items ([Name] DESC); CREATE INDEX plain ON items (stock);
+        CREATE UNIQUE INDEX wider ON items (stock, id); CREATE UNIQUE INDEX partial ON items (name) WHERE stock";
+    write_file(&directory.path().join("shop.db"), indexes);
+    import(&directory.path().join("shop.db"), Protocol::Raft).unwrap();
+    assert_eq!((log.count("leaves out"), log.count("the index plain")), (4, 1));
 }
 
 #[test]

@@ -126,6 +126,35 @@ async fn a_failed_migration_is_corrected_node_by_node() {
 
 #[synod_slow::slow]
 #[tokio::test]
+async fn a_migration_that_has_failed_in_one_group_only_is_corrected() {
+    for [lucky, failing] in [GROUPS, [GROUPS[1], GROUPS[0]]] {
+        let hosts = hosts();
+        let old = [start::<Failing>(&hosts, 0).await, start(&hosts, 1).await, start(&hosts, 2).await];
+        let clients = [open::<Failing>(&hosts, lucky).await, open(&hosts, failing).await];
+        clients[0].call(&post(1, "first")).await.unwrap();
+        clients[1].call(&post(0, "first")).await.unwrap();
+        clients[1].call(&post(1, "refused")).await.unwrap_err();
+        let mut new = Vec::new();
+        for (at, node) in old.iter().enumerate() {
+            has_posts(&hosts, at, lucky, "first").await;
+            node.stop().await;
+            if at == 2 {
+                std::fs::remove_dir_all(hosts.path("2/replica-state")).unwrap();
+            }
+            new.push(start::<Corrected>(&hosts, at).await);
+            until(async || new[at].check_ready().await.is_ok()).await;
+        }
+        for (client, group) in clients.iter().zip([lucky, failing]) {
+            client.call(&post(2, "second")).await.unwrap();
+            for at in 0..3 {
+                has_posts(&hosts, at, group, "first,second").await;
+            }
+        }
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test]
 async fn commands_beyond_a_limit_are_refused_and_the_rest_works() {
     for group in GROUPS {
         let hosts = hosts();

@@ -72,11 +72,25 @@ fn an_endless_migration_is_refused() {
 }
 
 #[test]
+fn a_closure_that_reads_beside_a_long_command_keeps_its_limit() {
+    let rig = Rig::<Plain>::open(app().with_max_steps(1000), tempfile::tempdir().unwrap()).unwrap();
+    let (copier, sql) =
+        (synod::App::copier(rig.replica.app()).unwrap(), counting(1000) + " SELECT count(*) FROM n");
+    for is_closure in [true, false] {
+        for (sql, is_short) in [(sql.as_str(), false), ("SELECT 1", true)] {
+            let ((copy, _), _) = copier(is_closure).unwrap();
+            assert_eq!(crate::support::rows(copy.read().unwrap(), sql).is_ok(), is_short || !is_closure);
+        }
+    }
+}
+
+#[test]
 fn a_full_database_refuses_what_adds_to_it() {
     schema!(Texts, "CREATE TABLE t (k TEXT PRIMARY KEY, v, n) WITHOUT ROWID; CREATE INDEX by_n ON t (n)");
-    for bytes in [700, 2100, 9000] {
+    for (bytes, free_bytes) in [700, 2100, 9000].into_iter().flat_map(|it| [(it, u64::MAX), (it, 1 << 30)]) {
         let directory = tempfile::tempdir().unwrap();
-        let mut rig = Rig::<Texts>::open(app().with_max_bytes(150_000), directory).unwrap().leading();
+        let mut rig = Rig::<Texts>::open(app().with_max_bytes(150_000), directory).unwrap();
+        rig.free_bytes = Some(free_bytes);
         rig.assert_refuses("INSERT INTO t VALUES ('huge', zeroblob(200000), 0)", "with_max_bytes");
         let insert = |k: u32| script(&[&format!("INSERT INTO t VALUES ({k}, zeroblob({bytes}), {k})")]);
         let refusal = (0..300).find_map(|k| rig.call(insert(k)).err()).unwrap();
@@ -93,8 +107,8 @@ fn a_full_database_refuses_what_adds_to_it() {
 }
 
 #[test]
-fn on_a_full_disk_a_large_deletion_is_refused_with_advice() {
-    let mut rig = Rig::<Plain>::new().leading();
+fn on_a_full_disk_log_format_5_refuses_a_large_deletion_with_advice() {
+    let mut rig = Rig::<Plain>::new().like_release_5().leading();
     rig.run(&format!("{} INSERT INTO t SELECT i, randomblob(300) FROM n", counting(1000)));
     rig.free_bytes = Some(1 << 20);
     rig.assert_refuses("DELETE FROM t WHERE k % 2", "more than 85 rows and index entries; split it up");
@@ -124,4 +138,35 @@ fn a_full_text_index_cannot_be_told_to_run_out_of_segments() {
     let mut rig = Rig::<Texts>::new().leading();
     rig.assert_refuses("INSERT INTO t (t, rank) VALUES ('crisismerge', 2000)", "limited to 64");
     rig.run("INSERT INTO t (t, rank) VALUES ('crisismerge', 64)");
+}
+
+#[synod_slow::slow]
+#[test]
+fn a_refresh_that_adds_nothing_fits_and_a_burst_of_small_commands_does_not() {
+    schema!(Cache, "CREATE TABLE t (k INTEGER PRIMARY KEY, v)");
+    let mut rig = Rig::<Cache>::open(app().with_max_bytes(1_000_000), tempfile::tempdir().unwrap())
+        .unwrap()
+        .with_verdicts();
+    for _ in 0..3 {
+        rig.run(&format!("{} INSERT OR REPLACE INTO t SELECT i, randomblob(1000) FROM n", counting(600)));
+    }
+    let (insert, verdicts) =
+        (script(&[&format!("INSERT INTO t (v) VALUES ('{}')", "x".repeat(1000))]), rig.verdicts.len());
+    rig.batch(&vec![insert.clone(); 20]);
+    assert_eq!(rig.verdicts.len(), verdicts, "small commands need no verdict");
+    let (replies, _) = rig.batch(&vec![insert; 400]);
+    assert!(replies[399].as_ref().unwrap_err().contains("with_max_bytes"));
+    assert_eq!(rig.query("SELECT page_count FROM pragma_page_count"), "244");
+}
+
+#[synod_slow::slow]
+#[test]
+fn a_deletion_goes_on_at_the_limit_although_it_adds_to_a_full_text_index() {
+    schema!(Texts, "CREATE VIRTUAL TABLE t USING fts5(text)");
+    let mut rig = Rig::<Texts>::open(app().with_max_bytes(300_000), tempfile::tempdir().unwrap())
+        .unwrap()
+        .with_verdicts();
+    let insert = format!("{} INSERT INTO t SELECT hex(randomblob(20)) FROM n", counting(100));
+    assert!((0..100).find_map(|_| rig.call(script(&[&insert])).err()).unwrap().contains("with_max_bytes"));
+    rig.run("/* not declared to free space */ DELETE FROM t WHERE rowid % 2");
 }

@@ -13,6 +13,8 @@ mod errors;
 mod files;
 mod groups;
 mod limits;
+#[cfg(target_os = "linux")]
+mod load;
 #[path = "../../../xtask/kit/nodes/log.rs"]
 mod log;
 mod migrations;
@@ -23,6 +25,8 @@ mod reads;
 mod repair;
 #[cfg(target_os = "linux")]
 mod reserve;
+mod scripts;
 mod snapshots;
 mod support;
+mod upkeep;
 mod verdicts;

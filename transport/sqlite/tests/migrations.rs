@@ -3,17 +3,13 @@
 use synod_service::State as _;
 use synod_transport::service::Service as _;
 
-use crate::support::{Rig, Schema, Script, app, schema, script};
+use crate::support::{Rig, Schema, Script, app, at, schema, script};
 
 const SCHEMA: &str = "CREATE TABLE t (k INTEGER PRIMARY KEY AUTOINCREMENT, v)";
 const PRICES: &str = "ALTER TABLE t ADD COLUMN price NOT NULL DEFAULT 7 CHECK (price > 0)";
 
 schema!(Old, SCHEMA);
 schema!(New, SCHEMA, PRICES, "CREATE UNIQUE INDEX by_v ON t (v)");
-
-fn at(version: usize, sql: &str) -> Script {
-    Script { version, ..script(&[sql]) }
-}
 
 #[test]
 fn a_rolling_upgrade_keeps_replicas_equal() {
@@ -118,13 +114,13 @@ fn rebuilding_a_table_keeps_the_rows_that_refer_to_it_or_fails() {
 }
 
 #[test]
-fn a_rebuild_that_renames_the_old_table_is_refused() {
+fn a_rebuild_that_renames_the_old_table_is_refused_in_log_format_5() {
     schema!(
         Renaming,
         FAMILY,
         "ALTER TABLE parents RENAME TO old; CREATE TABLE parents (k PRIMARY KEY); DROP TABLE old"
     );
-    let refusal = Rig::<Renaming>::new().leading().call(at(1, "SELECT 1")).unwrap_err();
+    let refusal = Rig::<Renaming>::new().like_release_5().leading().call(at(1, "SELECT 1")).unwrap_err();
     assert!(refusal.contains("cascading would refer to the missing table old"), "{refusal}");
 }
 
@@ -170,8 +166,8 @@ fn a_script_that_is_too_long_for_an_entry_must_be_equal_on_all_replicas() {
 }
 
 #[test]
-fn a_program_with_another_text_stalls_only_once_the_migration_stays() {
-    schema!(Edited, SCHEMA, "ALTER TABLE t ADD COLUMN price");
+fn a_program_that_has_moved_a_migration_stalls_only_once_that_stays() {
+    schema!(Edited, SCHEMA, "CREATE TABLE inserted (k)", PRICES);
     let mut follower = Rig::<Edited>::new();
     follower.apply(Rig::<New>::new().replica.settings(u64::MAX).unwrap().unwrap().into()).unwrap();
     assert!(follower.call(at(1, "SELECT FROM")).unwrap_err().contains("syntax error"));
@@ -213,9 +209,6 @@ fn a_program_with_an_unsafe_migration_does_not_start() {
     }
     check! {
         "CREATE TABEL x (y)" => "syntax error",
-        "CREATE TABLE x (y UNIQUE ON CONFLICT ROLLBACK)" => "use ABORT",
-        "CREATE TRIGGER x BEFORE INSERT ON t BEGIN SELECT raise ( rollback, 'no'); END" => "use ABORT",
-        "CREATE TABLE x (y REFERENCES t DEFERRABLE INITIALLY DEFERRED)" => "deferred",
         "CREATE TEMP TABLE x (y)" => "isn't replicated",
         "CREATE TABLE temp.x (y)" => "replicated",
         "CREATE TRIGGER temp.x AFTER INSERT ON t BEGIN SELECT 1; END" => "replicated",
@@ -226,11 +219,12 @@ fn a_program_with_an_unsafe_migration_does_not_start() {
         "CREATE TRIGGER x AFTER UPDATE ON _synod_applied BEGIN DELETE FROM t; END" => "reserved",
         "DROP TABLE _synod_notes" => "reserved",
         "ATTACH ':memory:' AS x" => "attached",
-        "PRAGMA foreign_keys = OFF" => "PRAGMA",
+        "PRAGMA recursive_triggers = ON" => "PRAGMA",
+        "PRAGMA writable_schema = ON" => "PRAGMA",
         "ROLLBACK" => "transactions",
         "SAVEPOINT command" => "transactions",
-        "VACUUM" => "VACUUM",
-        "ANALYZE" => "isn't replicated",
+        "VACUUM INTO ':memory:'" => "VACUUM",
+        "DROP TABLE _synod_child" => "replicated",
     }
 }
 

@@ -48,6 +48,11 @@ pub(crate) fn script(statements: &[&str]) -> Script {
     Script { statements: statements.iter().map(ToString::to_string).collect(), ..Script::default() }
 }
 
+/// A statement that needs this many migrations.
+pub(crate) fn at(version: usize, sql: &str) -> Script {
+    Script { version, ..script(&[sql]) }
+}
+
 pub(crate) struct Scripts<S>(PhantomData<S>);
 
 impl<S: Schema> SqlApp for Scripts<S> {
@@ -104,6 +109,8 @@ pub(crate) struct Rig<S: Schema> {
     pub(crate) directory: TempDir,
     /// If set, the replica writes its settings before each batch, as a leader with this much free space does.
     pub(crate) free_bytes: Option<u64>,
+    /// The format of those settings.
+    pub(crate) log_format: u8,
     /// The verdicts in the log, by their prefixes. The replica adds its own where there is none.
     pub(crate) verdicts: BTreeMap<Vec<u8>, Vec<u8>>,
 }
@@ -115,13 +122,28 @@ impl<S: Schema> Rig<S> {
 
     pub(crate) fn open(mut app: Sqlite<Scripts<S>>, directory: TempDir) -> Result<Self, StoreError> {
         app.open_in(directory.path())?;
-        Ok(Self { replica: Replica::new(app)?, directory, free_bytes: None, verdicts: BTreeMap::new() })
+        Ok(Self {
+            replica: Replica::new(app)?,
+            directory,
+            free_bytes: None,
+            log_format: 6,
+            verdicts: BTreeMap::new(),
+        })
     }
 
     pub(crate) fn leading(mut self) -> Self {
         self.free_bytes = Some(u64::MAX);
         self.batch(&[]);
         self
+    }
+
+    /// Leads as on a node with a volume of 1 GiB.
+    pub(crate) fn with_verdicts(self) -> Self {
+        Self { free_bytes: Some(1 << 30), ..self }
+    }
+
+    pub(crate) fn like_release_5(self) -> Self {
+        Self { log_format: 5, ..self }
     }
 
     /// Applies an entry that has no reply.
@@ -138,7 +160,9 @@ impl<S: Schema> Rig<S> {
 
     /// Applies a batch. Returns the replies, of which a refusal is an error, and why the replica has stalled.
     pub(crate) fn batch(&mut self, scripts: &[Script]) -> (Vec<Result<String, String>>, Option<String>) {
-        while let Some(settings) = self.free_bytes.and_then(|it| self.replica.settings(it).unwrap()) {
+        while let Some(settings) =
+            self.free_bytes.and_then(|it| self.replica.settings_in(self.log_format, it).unwrap())
+        {
             self.apply(settings.into()).unwrap();
         }
         let entry = |(script, index)| Entry {

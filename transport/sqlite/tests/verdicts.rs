@@ -101,7 +101,8 @@ fn long_values_give_the_same_results_as_without_a_trial() {
     ] {
         let (careless, verdicts) = (Script { swallows: true, ..script(&[sql]) }, tried.verdicts.len());
         assert_eq!(tried.call(careless.clone()), plain.call(careless), "{sql:.80}");
-        assert_eq!(tried.verdicts.len(), verdicts + 1, "{sql:.80}");
+        // A command may store as much as it carries.
+        assert_eq!(tried.verdicts.len(), verdicts + usize::from(sql.len() < 40_000), "{sql:.80}");
     }
     let tails = "SELECT substr('abc', -100000), substring(x'0102', 2), substr(123, 4), substr(NULL, 1)";
     assert_eq!(tried.run(tails), "abc,[2],,NULL");

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use futures_util::future::BoxFuture;
 use synod_node::{Consistency, ReadError};
 use synod_service::{App, CallError, Client, Diverged, Fence, Query, Replica, Watch};
 
@@ -10,6 +11,7 @@ use crate::api::builder::NodeBuilder;
 use crate::base::retry::{DEFAULT_TIMEOUT, Retry};
 use crate::locks::Locks;
 use crate::replica::erased::AnyService;
+use crate::replica::queries::Reading;
 use crate::services::groups::client::Groups;
 use crate::services::registers::RegisterClient;
 #[cfg(feature = "membership")]
@@ -108,7 +110,32 @@ impl<A: App> Node<Replica<A>> {
         consistency: Consistency,
         f: impl FnOnce(&A) -> R + Send + 'static,
     ) -> Result<R, ReadError> {
+        if A::IS_SQL_APP && consistency == Consistency::Stale {
+            let stale: BoxFuture<'_, _> = Box::pin(self.read_stale(f));
+            return stale.await;
+        }
         self.read_replica(consistency, |replica| f(replica.app())).await
+    }
+
+    /// Doesn't wait for a long command.
+    async fn read_stale<R: Send + 'static>(
+        &self,
+        f: impl FnOnce(&A) -> R + Send + 'static,
+    ) -> Result<R, ReadError> {
+        let _open = self.running.lifecycle.gate.enter().map_err(|_| ReadError::Stopped)?;
+        let (group, (sender, result)) = (&self.running.group, tokio::sync::oneshot::channel());
+        let once = Mutex::new(Some((f, sender)));
+        let read: Reading = Arc::new(move |app| {
+            let taken = once.lock().unwrap_or_else(PoisonError::into_inner).take();
+            if let Some(((f, sender), app)) = taken.zip(app.downcast_ref()) {
+                // The caller may have gone.
+                sender.send(f(app)).ok();
+            }
+        });
+        let own = Arc::clone(&read);
+        let in_turn = Box::pin(self.read_replica(Consistency::Stale, move |replica| own(replica.app())));
+        group.queries.read_stale(&group.handle, in_turn, read).await?;
+        result.await.or(Err(ReadError::Stopped))
     }
 
     /// Like [`read`](Self::read), and follows all later commands. [`Watch::after`] is the index of the read.

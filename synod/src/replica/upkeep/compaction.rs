@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryFutureExt as _};
-use synod_node::{Handle, SnapshotError};
+use synod_node::{Consistency, Handle, SnapshotError};
 use synod_replica::internal::view::View;
 use synod_service::internal::Feed;
 use synod_transport::store::SnapshotMeta;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::garbage::{self, Due, Policy, Schedule, Usage};
 use crate::base::environment::Environment;
-use crate::replica::erased::AnyService;
+use crate::replica::erased::{AnyReplica, AnyService, AppType};
 use crate::replica::observed::Operate;
 use crate::replica::stored::Stored;
 
@@ -22,6 +22,8 @@ use crate::replica::stored::Stored;
 const MAX_SNAPSHOTS: usize = 4;
 /// After this many election timeouts, the next replica gets its turn, because the application may hang. The snapshot goes on.
 const SNAPSHOT_TIMEOUTS: u32 = 30;
+/// How long a database's turn at shrinking may keep other replicas waiting. A replica that is busy goes on after its commit.
+const SHRINKING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running replica of any group.
 #[derive(Clone)]
@@ -57,6 +59,17 @@ impl LocalReplica {
             match self.compact(true).await {
                 Ok(_) => feed.set_wants_purge(false),
                 Err(error) => tracing::warn!(group = self.stored.group, %error, "cannot take a snapshot yet"),
+            }
+        }
+    }
+
+    /// Lets a database give back more of its free space, if it has any left.
+    pub(crate) async fn shrink_if_wanted(&self, app: AppType, feed: &Feed) {
+        if feed.condition().is_shrinking() {
+            let shrink = move |service: &AnyService| (app.replica)(service).map(AnyReplica::shrink_database);
+            let turn = tokio::time::timeout(SHRINKING_TIMEOUT, self.handle.read(Consistency::Stale, shrink));
+            if let Ok(Err(error)) = turn.await {
+                tracing::debug!(group = self.stored.group, %error, "the database can't shrink yet");
             }
         }
     }

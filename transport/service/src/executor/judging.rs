@@ -25,9 +25,10 @@ impl<A: App> Executor<A> {
             if let Some(executed) = refusal.or(held.executed.take()) {
                 return Ok(executed);
             }
-            self.prepare(Attempt::Accepted);
+            self.prepare(Attempt::Accepted, encoded);
             return self.attempt(command, (moment, reply), buffer);
         }
+        self.prepare(Attempt::Narrow, encoded);
         let mut executed = self.attempt(command, (moment, reply), buffer)?;
         if self.extent() == Extent::TooWide {
             if let Some(error) = executed.outcome.err().filter(|it| it.has_rolled_back) {
@@ -36,9 +37,10 @@ impl<A: App> Executor<A> {
             }
             let (command, _) =
                 format.decode_entry(encoded, legacy).map_err(|error| unreadable(index, &error))?;
-            self.prepare(Attempt::Wide);
+            self.prepare(Attempt::Wide, encoded);
             executed = self.attempt(command, (moment, reply), Vec::new())?;
         }
+        self.feed.condition().note_command(self.extent() != Extent::Small);
         let held = match (self.extent(), &executed.outcome) {
             (Extent::Small, _) => return Ok(executed),
             (Extent::Excessive, Err(error)) => {
@@ -70,9 +72,9 @@ impl<A: App> Executor<A> {
         Ok(Executed { outcome: executed.map(|()| buffer), changes: cx.changes })
     }
 
-    fn prepare(&mut self, attempt: Attempt) {
+    fn prepare(&mut self, attempt: Attempt, command: &[u8]) {
         if let Some(settings) = self.app.logged_settings_mut() {
-            settings.prepare(attempt);
+            settings.prepare(attempt, command.len());
         }
     }
 

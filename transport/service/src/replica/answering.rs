@@ -19,6 +19,16 @@ impl<A: App> Replica<A> {
         self.queries.detach(|| self.app().copy_for_query(), self.last, question)
     }
 
+    /// Says whether stale reads may use the last commit without this replica's thread.
+    pub(super) fn share_last_commit(&self, is_readable: bool) {
+        if A::IS_SQL_APP {
+            let mut shared = self.executor.feed.condition().lock_last_commit();
+            if shared.is_some() != is_readable {
+                *shared = self.app().copier().filter(|_| is_readable).map(|it| self.queries.with_copier(it));
+            }
+        }
+    }
+
     pub(super) fn answer(&self, question: &[u8]) -> Result<Bytes, StoreError> {
         if let Some(reply) = self.queries.answer(&self.executor.app, self.last, question) {
             return Ok(reply);

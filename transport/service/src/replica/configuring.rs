@@ -7,11 +7,12 @@ use super::Replica;
 use crate::app::App;
 use crate::codec::Limits;
 use crate::request::{Call, Request};
-use crate::settings::SettingsStep;
+use crate::settings::{SETTINGS_FORMATS, SettingsStep};
 
 impl<A: App> Replica<A> {
     /// A request that writes this program's migrations and limits to the log, if the application has such settings and the log has others.
-    /// On the leader, propose it before a command until there is none. `synod::Node::builder` does that. Release 2078c7b4 stalls at such an entry.
+    /// On the leader, propose it before a command until there is none. `synod::Node::builder` does that. Earlier releases stall at such an entry
+    /// until they are upgraded.
     ///
     /// `free_bytes` is the space on the disk that the commands may use. A large command then waits for a verdict, which only the driver
     /// of `synod-node` provides. With another driver, pass `u64::MAX`.
@@ -19,23 +20,32 @@ impl<A: App> Replica<A> {
     /// # Errors
     /// If the application's database fails.
     pub fn settings(&self, free_bytes: u64) -> Result<Option<Bytes>, StoreError> {
-        let settings = self.app().logged_settings();
-        let outdated = settings.filter(|it| !it.hold_for().is_some_and(|it| it.contains(&free_bytes)));
-        let own = outdated.map(|it| it.own(free_bytes)).transpose();
+        self.settings_in(*SETTINGS_FORMATS.end(), free_bytes)
+    }
+
+    /// The same in this log format, unless the log has a later one.
+    #[doc(hidden)]
+    pub fn settings_in(&self, log_format: u8, free_bytes: u64) -> Result<Option<Bytes>, StoreError> {
+        let outdated = self.app().logged_settings().filter(|it| {
+            it.log_format() < log_format || !it.hold_for().is_some_and(|it| it.contains(&free_bytes))
+        });
+        let own = outdated.map(|it| it.own(log_format.max(it.log_format()), free_bytes)).transpose();
         Ok(own.map_err(|error| StoreError::Stalled(error.cause))?.map(|it| Request::Settings(&it).encode()))
     }
 
-    /// What must happen before a client's request is proposed. `may_begin` says whether all members can read settings.
+    /// What must happen before a client's request is proposed. All members can read `log_format`.
     #[doc(hidden)]
-    pub fn settings_step(
+    pub fn settings_step_in(
         &self,
         request: &[u8],
         free_bytes: u64,
-        may_begin: bool,
+        log_format: u8,
     ) -> Result<SettingsStep, StoreError> {
         let Some(settings) = self.app().logged_settings() else { return Ok(SettingsStep::Ready) };
-        if may_begin || settings.are_logged() {
-            return Ok(self.settings(free_bytes)?.map_or(SettingsStep::Ready, SettingsStep::Propose));
+        if SETTINGS_FORMATS.contains(&log_format.max(settings.log_format())) {
+            return Ok(self
+                .settings_in(log_format, free_bytes)?
+                .map_or(SettingsStep::Ready, SettingsStep::Propose));
         }
         let Ok(Request::Call(Call { format, command, .. })) = Request::decode(request) else {
             return Ok(SettingsStep::Ready);
@@ -49,11 +59,24 @@ impl<A: App> Replica<A> {
         })
     }
 
+    /// The same for release 5a67fd69. `may_begin` says whether all members read its format.
+    #[doc(hidden)]
+    pub fn settings_step(
+        &self,
+        request: &[u8],
+        free_bytes: u64,
+        may_begin: bool,
+    ) -> Result<SettingsStep, StoreError> {
+        self.settings_step_in(request, free_bytes, SETTINGS_FORMATS.start() - u8::from(!may_begin))
+    }
+
     /// Applies an entry with settings in a transaction of its own, so that a rollback never has to repeat it.
     pub(super) fn adopt(&mut self, index: u64, settings: &[u8]) -> Result<(), StoreError> {
         self.commit_changes()?;
-        let ends_guessing =
-            self.app().logged_settings().is_some_and(|it| !it.are_logged() && it.has_migrations());
+        let ends_guessing = self
+            .app()
+            .logged_settings()
+            .is_some_and(|it| !SETTINGS_FORMATS.contains(&it.log_format()) && it.has_migrations());
         self.executor.adopt(index, settings)?;
         let before = core::mem::replace(&mut self.last, index);
         self.commit_changes().inspect_err(|_| self.last = before)?;
@@ -70,9 +93,10 @@ impl<A: App> Replica<A> {
             return;
         }
         if let Some(settings) = self.app().logged_settings() {
-            self.executor
-                .feed
-                .set_settings_hold_for(settings.hold_for(), self.executor.timers.is_any_pending());
+            self.executor.feed.set_settings_hold_for(
+                settings.hold_for().map(|it| (it, settings.log_format())),
+                self.executor.timers.is_any_pending(),
+            );
         }
     }
 

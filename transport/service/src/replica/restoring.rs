@@ -18,6 +18,7 @@ use crate::timers::Timers;
 
 impl<A: App> Replica<A> {
     pub(super) fn restore_whole(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
+        self.share_last_commit(false);
         let (version, last, mut notes) = read_head(snapshot)?;
         let condition = self.executor.feed.condition().clone();
         let is_rebuild = condition.is_rebuilt_by(last);

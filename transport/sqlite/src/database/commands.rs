@@ -1,7 +1,7 @@
 //! Executes one command, with the migrations that it needs, in a savepoint of its batch's transaction.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rusqlite::limits::Limit;
 use synod_service::ApplyError;
@@ -9,36 +9,54 @@ use synod_service::internal::{Attempt, Extent, refused_after_rollback};
 
 use super::Database;
 use crate::error::Error;
-use crate::guard::Author;
-use crate::schema::{self, Drops};
+use crate::growth::{Size, too_large};
+use crate::limits::Limits;
+use crate::rules::Rules;
+use crate::syntax::Writes;
 use crate::transaction::Transaction;
 use crate::trial::{Bounds, Trial, no_room};
 use crate::work::Work;
-use crate::{functions, growth, settings};
+use crate::{deferred, functions, growth, migration, settings, statistics};
 
 /// FTS5 allows 2000 segments, and has this many on each level of an index.
 const MAX_CRISISMERGE: u32 = 64;
+/// Updates may exceed a quota by this part of it, because even one that adds nothing can split a page.
+const UPDATE_DIVISOR: u64 = 16;
+/// How long a command waits for space that another writer has taken, before it is refused.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Command<'a> = &'a mut dyn FnMut(&Transaction) -> Result<(), Error>;
 
+/// What the application says about a command.
+#[derive(Clone, Copy)]
+pub(crate) struct Needs {
+    /// How many migrations must have run.
+    pub(crate) version: usize,
+    pub(crate) frees_space: bool,
+}
+
 impl Database {
-    /// Executes a command, after the migrations up to `version`.
+    /// Executes a command, after the migrations that it needs.
     pub(crate) fn execute(
         &mut self,
         (index, now): (u64, SystemTime),
-        version: usize,
+        needs: Needs,
         command: Command<'_>,
     ) -> Result<(), ApplyError> {
-        let work = self.plan_work(version);
-        let since_1970 = self.tx.guard.reset(now, work);
+        let (attempt, bytes) = core::mem::take(&mut self.attempt);
+        let since_1970 = self.tx.guard.reset(now, self.plan_work(attempt, bytes, needs.version));
+        self.tx.guard.lock().growth.charge(self.limits.map_or(0, |it| it.cost(bytes)));
         self.tx.guard.lock().random =
             functions::mix(index) ^ functions::mix(since_1970.as_secs()).rotate_left(32);
         // Release 2078c7b4 has no math functions, and gives each command a time.
         let prepared = self.set_math(self.has_settings() || now == UNIX_EPOCH).map_err(Error::into_local);
-        let executed = prepared.and_then(|()| self.in_savepoint(version, command));
+        let executed = prepared.and_then(|()| self.in_savepoint(needs, command));
+        self.uncommitted_steps = self.uncommitted_steps.saturating_add(self.tx.guard.lock().work.steps());
         self.extent = self.extent_after(executed.as_ref().err());
         let Err(mut error) = executed else { return Ok(()) };
-        if self.extent == Extent::Excessive {
+        if self.extent == Extent::Excessive && self.waits_for_room(index, &error) {
+            error = Error::local("the disk is full");
+        } else if self.extent == Extent::Excessive {
             error = if error.is_full() { no_room() } else { Error::refused(error) };
         } else if !error.is_local() && !self.tx.connection.is_autocommit() {
             return Err(ApplyError::refused(error));
@@ -52,19 +70,30 @@ impl Database {
         }
     }
 
+    fn waits_for_room(&mut self, index: u64, error: &Error) -> bool {
+        if !self.tx.guard.lock().work.was_crowded_out(error.is_full()) {
+            return false;
+        }
+        self.crowded = self.crowded.filter(|(waiting, _)| *waiting == index);
+        self.crowded.get_or_insert_with(|| (index, Instant::now())).1.elapsed() < ROOM_TIMEOUT
+    }
+
     /// The limits on the next attempt. There are trials only if the leader knows the size of its disk.
-    fn plan_work(&mut self, version: usize) -> Work {
-        let (attempt, max_steps) = (core::mem::take(&mut self.attempt), self.limits.map(|it| it.max_steps));
-        let Some(mut bounds) = self.limits.and_then(|it| it.room.max_growth).map(Bounds::for_room) else {
-            return Work::up_to(max_steps);
-        };
+    fn plan_work(&self, attempt: Attempt, command_bytes: u64, version: usize) -> Work {
+        let (max_steps, cost) = (self.limits.map(|it| it.max_steps), self.tx.guard.lock().growth.total);
+        let room =
+            self.limits.and_then(|it| it.small_bytes(cost.saturating_add_unsigned(it.cost(command_bytes))));
+        let Some(mut bounds) = room.map(Bounds::for_room) else { return Work::up_to(max_steps) };
+        if self.rules() == Rules::Current {
+            bounds = bounds.for_command(command_bytes);
+        }
         if attempt == Attempt::Accepted {
             // A higher limit would have made the leader give up.
             return Work::up_to(max_steps.filter(|steps| steps / 2 <= bounds.steps));
         }
         bounds.value_bytes = bounds.value_bytes.max(self.least_value_bytes);
         let is_large = attempt == Attempt::Wide || self.would_migrate(version) || self.schema.may_copy_table;
-        let bounds = (!is_large).then_some(bounds);
+        let bounds = (!is_large && bounds.steps > 0).then_some(bounds);
         let trial = Trial::new(bounds, Arc::clone(&self.source.path), self.options.max_duration);
         Work::up_to(max_steps).in_trial(trial, self.schema.has_virtual_tables)
     }
@@ -97,15 +126,16 @@ impl Database {
         version > self.tx.version
     }
 
-    fn in_savepoint(&mut self, version: usize, command: Command<'_>) -> Result<(), Error> {
+    fn in_savepoint(&mut self, needs: Needs, command: Command<'_>) -> Result<(), Error> {
         self.check_usable()?;
         self.prepare_transaction()
             .and_then(|()| self.tx.own("/*synod*/ SAVEPOINT command", []))
             .map_err(Error::into_local)?;
-        let migrates = self.would_migrate(version);
+        let migrates = self.would_migrate(needs.version);
         self.tx.is_writable = true;
-        let executed =
-            self.migrate(version).and_then(|()| self.run_command(command)).and_then(|()| self.finish());
+        let executed = self.migrate(needs.version).and_then(|()| self.run_and_measure(needs, command));
+        let changes_schema = migrates || self.tx.guard.lock().has_analyzed;
+        self.has_new_schema |= changes_schema && self.rules() == Rules::Current;
         self.tx.is_writable = false;
         if let Some(error) = executed.as_ref().err().filter(|error| error.is_local()) {
             self.tx.guard.fail(error);
@@ -119,7 +149,7 @@ impl Database {
             }
             Err(_) => {
                 self.tx.own("/*synod*/ ROLLBACK TO command", []).map_err(Error::into_local)?;
-                if migrates {
+                if changes_schema {
                     self.load_schema().map_err(Error::into_local)?;
                 } else if self.schema.has_virtual_tables {
                     self.clear_caches().map_err(Error::into_local)?;
@@ -130,24 +160,79 @@ impl Database {
         executed
     }
 
-    fn prepare_transaction(&self) -> Result<(), Error> {
-        if self.tx.connection.is_autocommit() {
-            // On a nearly full disk, SQLite's write-ahead log can't wait for its usual checkpoint.
-            if self.needs_checkpoint() {
-                self.tx.connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |_| Ok(()))?;
-                self.tx.guard.lock().growth.logged_pages = 0;
+    /// Runs the command, and gives up on a large one whose real bytes don't fit.
+    fn run_and_measure(&mut self, needs: Needs, command: Command<'_>) -> Result<(), Error> {
+        let used_bytes = |this: &Self| Size::of(&this.tx.connection, 0).map(|it| it.used_bytes);
+        let quota = self.limits.and_then(|it| it.quota).filter(|_| !needs.frees_space);
+        let before = quota.map(|_| used_bytes(self)).transpose()?;
+        self.tx.guard.lock().writes = quota.map(|_| Writes::AtMostDeletions);
+        self.run_command(command)?;
+        self.finish()?;
+        if self.rules() != Rules::Current || !self.tx.guard.lock().work.may_give_up() {
+            return Ok(());
+        }
+        if let Some((quota, before)) = quota.zip(before) {
+            let limit = match self.tx.guard.lock().writes {
+                Some(Writes::Insertions) => quota.max_bytes,
+                Some(Writes::Updates) => quota.max_bytes.saturating_add(quota.max_bytes / UPDATE_DIVISOR),
+                // A deletion adds to a full-text index, and yet it is the way out.
+                Some(Writes::AtMostDeletions) | None => u64::MAX,
+            };
+            if used_bytes(self)? > limit.max(before) {
+                self.tx.guard.lock().work.is_exhausted = true;
+                return Err(too_large(quota.max_bytes));
             }
-            self.begin()?;
+        }
+        self.tx.connection.cache_flush()?;
+        self.tx.guard.lock().work.look()
+    }
+
+    fn prepare_transaction(&mut self) -> Result<(), Error> {
+        if !self.tx.connection.is_autocommit() {
+            return Ok(());
+        }
+        // On a nearly full disk, SQLite's write-ahead log can't wait for its usual checkpoint.
+        if self.limits.is_some_and(Limits::is_disk_tight) || self.tx.guard.lock().growth.needs_checkpoint() {
+            match self
+                .tx
+                .connection
+                .query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |_| Ok(()))
+                .map_err(Error::from)
+            {
+                // The file can't grow, but a deletion may still fit into that log.
+                Err(error) if error.is_full() => {}
+                done => done?,
+            }
+            self.tx.guard.lock().growth.logged_pages = 0;
+        }
+        self.begin()?;
+        if self.rules() == Rules::Current && self.statistics_checked_at != self.monitor.version() {
+            if !statistics::are_installed(&self.tx.connection)? {
+                statistics::install(&self.tx.connection)?;
+                self.has_new_schema = true;
+            }
+            self.clear_caches()?;
+            self.statistics_checked_at = self.monitor.version();
         }
         Ok(())
     }
 
     /// Makes the errors happen that would otherwise hit a later command, or the commit.
-    fn finish(&self) -> Result<(), Error> {
-        // FTS5 keeps changes in memory until the next savepoint.
-        if self.schema.has_virtual_tables && !self.tx.connection.is_autocommit() {
-            self.tx.guard.run(Author::Synod, || self.tx.own("/*synod*/ SAVEPOINT flush", []))?;
-            self.tx.own("/*synod*/ RELEASE flush", [])?;
+    fn finish(&mut self) -> Result<(), Error> {
+        // The command is undone anyway, and its transaction may have ended.
+        if let Some(failure) = self.tx.guard.obstacle(true).filter(|_| self.rules() == Rules::Current) {
+            return Err(failure);
+        }
+        if !self.tx.connection.is_autocommit() {
+            if self.schema.has_virtual_tables {
+                self.tx.flush_virtual_tables()?;
+            }
+            if self.schema.has_deferred_keys {
+                deferred::check(&self.tx.connection)?;
+            }
+            if self.tx.guard.lock().has_analyzed {
+                self.load_schema().map_err(Error::into_local)?;
+            }
         }
         self.check_merges()?;
         // Even an ignored insert can exhaust a sequence. The next insert would stall every replica with `SQLITE_FULL`.
@@ -179,14 +264,13 @@ impl Database {
         if !self.would_migrate(version) {
             return Ok(());
         }
-        let drops = if self.has_settings() { Drops::CheckLater } else { Drops::Cascade };
         let scripts = (self.tx.version + 1..=version).map(|next| Ok((next, self.script(next)?)));
         let scripts = scripts.collect::<Result<Vec<_>, Error>>()?;
         // Stall if the schema would become newer than this program.
         self.options.scripts.get(version)?;
         growth::remove_triggers(&self.tx.connection).map_err(Error::into_local)?;
-        scripts.iter().try_for_each(|(next, sql)| schema::run(&self.tx, *next, sql, drops))?;
-        // If this program has another text, it stalls only after the command. A refusal would undo the migration, which may still be corrected.
+        scripts.iter().try_for_each(|(next, sql)| migration::run(&self.tx, *next, sql, self.rules()))?;
+        // If this program doesn't fit the result, it stalls only after the command, whose refusal would undo the migration.
         self.load_schema().map_err(Error::into_local)
     }
 

@@ -1,6 +1,5 @@
 //! Copies the rows of an ordinary SQLite file into the schema of a program.
 
-use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -11,11 +10,12 @@ use rusqlite::types::ToSqlOutput;
 use rusqlite::{Connection, OpenFlags};
 
 use super::Database;
+use super::differences::{compare_keys, compare_tables, other_definitions};
+use crate::authorizer::Author;
 use crate::error::Error;
-use crate::guard::Author;
-use crate::settings::Options;
-use crate::table::{Listed, Table, quote};
-use crate::{math, schema, snapshot, syntax};
+use crate::limits::Options;
+use crate::table::{Table, exists, missing_parent, quote};
+use crate::{math, snapshot, statistics};
 
 impl Database {
     /// Writes the snapshot of a database that has run this many migrations, with the rows of the file.
@@ -42,6 +42,12 @@ impl Database {
         let this = Self::rehearse(&|| Connection::open(""), migrations, options)?;
         let target = &this.tx.connection;
         let tables = compare_tables(&source, target)?;
+        tables.iter().try_for_each(|it| compare_keys(&source, target, &it.name))?;
+        for object in other_definitions(&source, target)? {
+            tracing::warn!(
+                "the import leaves out the file's definition of the {object}, because the program has none or another"
+            );
+        }
         for option in [SQLITE_DBCONFIG_DEFENSIVE, SQLITE_DBCONFIG_ENABLE_FKEY, SQLITE_DBCONFIG_ENABLE_TRIGGER]
         {
             target.set_db_config(option, false)?;
@@ -52,9 +58,14 @@ impl Database {
         }
         copy_sequences(&source, target)?;
         for child in Table::ordinary(target)? {
-            if let Some(parent) = schema::missing_parent(target, &child)? {
+            if let Some(parent) = missing_parent(target, &child)? {
                 return Err(Error::refused(format!("rows of {child} refer to missing rows of {parent}")));
             }
+        }
+        // The statistics are gathered again, because the program's indexes may have other names.
+        if exists(&source, "sqlite_stat1")? || exists(target, "sqlite_stat1")? {
+            target.execute_batch("ANALYZE")?;
+            statistics::capture(target)?;
         }
         this.check_merges().map(|()| this)
     }
@@ -86,38 +97,6 @@ impl Database {
         }
         table.check(target)
     }
-}
-
-/// Returns the program's tables. Fails unless the file has the same ones, so that no value is lost or converted.
-fn compare_tables(source: &Connection, target: &Connection) -> Result<Vec<Listed>, Error> {
-    let list = |connection| -> Result<Vec<_>, Error> {
-        Ok(Table::list(connection)?.into_iter().filter(|it| !it.name.starts_with("_synod")).collect())
-    };
-    let (found, wanted) = (list(source)?, list(target)?);
-    let shapes = |connection, tables: &[Listed]| -> Result<BTreeSet<_>, Error> {
-        let all = tables.iter().map(|table| shape(connection, table)).collect::<Result<Vec<_>, _>>()?;
-        Ok(all.into_iter().flatten().collect())
-    };
-    let (in_file, in_program) = (shapes(source, &found)?, shapes(target, &wanted)?);
-    let differences = [("the file", &in_file, &in_program), ("the program's schema", &in_program, &in_file)];
-    let differences = differences
-        .iter()
-        .filter_map(|(side, own, other)| Some(format!("only {side} has {}", own.difference(other).next()?)));
-    match Vec::from_iter(differences).join(", and ") {
-        text if text.is_empty() => Ok(wanted),
-        text => Err(Error::refused(format!("{text}; change the schema, or a copy of the file"))),
-    }
-}
-
-/// A description of each column, or of the module of a virtual table.
-fn shape(connection: &Connection, table: &Listed) -> Result<Vec<String>, Error> {
-    let name = table.name.to_ascii_lowercase();
-    if table.is_virtual {
-        return Ok(vec![format!("the virtual table {name} {}", syntax::module_of(&table.definition))]);
-    }
-    let sql = "SELECT 'the column ' || ?1 || '.' || lower(name) || rtrim(' ' || upper(type)) || iif(pk, ' in the primary key', '')
-               FROM pragma_table_xinfo(?1) WHERE hidden = 0";
-    Ok(connection.prepare(sql)?.query_map([name], |row| row.get(0))?.collect::<Result<_, _>>()?)
 }
 
 /// Keeps the counters of `AUTOINCREMENT`, which may be above the highest row.

@@ -2,7 +2,7 @@
 //! Neither may write if nothing changes, because the disk may be full.
 
 use std::collections::BTreeMap;
-use std::io::{Cursor, Read};
+use std::io::{ErrorKind, Read};
 
 use synod_service::Note;
 
@@ -28,7 +28,10 @@ impl Database {
     /// `None` if the database has had no command and equals the snapshot. Otherwise the bytes that were read.
     pub(super) fn read_unless_equal(&self, snapshot: &mut dyn Read) -> Result<Option<Vec<u8>>, Error> {
         let mut start = Vec::new();
-        let Some(own) = self.is_unused().then(|| self.short_dump()).flatten() else { return Ok(Some(start)) };
+        // If the database can't be read, the restore goes ahead, and reports a lasting error.
+        let Some(Ok(Some(own))) = self.is_unused().then(|| self.dump_up_to(MAX_DUMP_BYTES)) else {
+            return Ok(Some(start));
+        };
         // A dump marks its end, so none is the start of another.
         snapshot.take(own.len() as u64).read_to_end(&mut start)?;
         Ok((start != own).then_some(start))
@@ -39,10 +42,16 @@ impl Database {
         connection.is_autocommit() && connection.query_row(sql, [], |row| row.get(0)) == Ok(true)
     }
 
-    /// `None` if it is too long or can't be read. The restore then goes ahead, and reports a lasting error.
-    fn short_dump(&self) -> Option<Vec<u8>> {
-        let mut out = Cursor::new(vec![0; MAX_DUMP_BYTES].into_boxed_slice());
-        self.freeze().ok()?.write(&mut out).ok()?;
-        out.get_ref().get(..usize::try_from(out.position()).ok()?).map(<[u8]>::to_vec)
+    /// `None` if the dump is longer.
+    pub(super) fn dump_up_to(&self, max_bytes: usize) -> Result<Option<Vec<u8>>, Error> {
+        let mut dump = vec![0; max_bytes];
+        let mut rest = dump.as_mut_slice();
+        match self.freeze()?.write(&mut rest) {
+            Err(error) if error.kind() == ErrorKind::WriteZero => return Ok(None),
+            written => written?,
+        }
+        let len = max_bytes - rest.len();
+        dump.truncate(len);
+        Ok(Some(dump))
     }
 }

@@ -20,10 +20,6 @@ impl Model {
         self.migrations.len()
     }
 
-    pub(super) fn migrations(&self) -> &[&'static str] {
-        &self.migrations
-    }
-
     /// Runs the migrations that are missing and then the statement, or nothing. The error is the position of a migration that has failed.
     pub(super) fn execute(
         &mut self,
@@ -32,7 +28,8 @@ impl Model {
     ) -> Result<(), Option<usize>> {
         let (pending, mut scripts) = (migrations.get(self.version()..).unwrap_or_default(), Vec::new());
         let mut migrate = |(sql, at): (&&str, usize)| {
-            let keys = if sql.contains("DROP TABLE") { "OFF" } else { "ON" };
+            // The manual turns foreign keys off only to rebuild a table.
+            let keys = if sql.contains("RENAME TO") { "OFF" } else { "ON" };
             let script = format!("PRAGMA foreign_keys = {keys}; {sql}; PRAGMA foreign_keys = ON");
             self.connection.execute_batch(&script).or(Err(Some(at)))?;
             scripts.push(script);
@@ -62,7 +59,7 @@ fn replay(scripts: &[String]) -> Connection {
     connection
 }
 
-/// The application's definitions, its rows without the times, and what its full-text index finds.
+/// The application's definitions, its statistics, its rows without the times, and what its full-text index finds.
 fn content(connection: &Connection) -> Vec<Vec<Value>> {
     let rows = |sql: &str| -> Vec<Vec<Value>> {
         let mut select = connection.prepare(sql).unwrap();
@@ -82,6 +79,10 @@ fn content(connection: &Connection) -> Vec<Vec<Value>> {
     if content.iter().any(|row| row[0] == Value::Text("words".to_owned())) {
         content
             .extend(rows("SELECT rowid, text FROM words WHERE words MATCH 'w1 OR w2 OR w3' ORDER BY rowid"));
+    }
+    content.extend(rows("SELECT count(*), sum(length(v)) FROM cache"));
+    if connection.table_exists(None, "sqlite_stat1").unwrap() {
+        content.extend(rows("SELECT * FROM sqlite_stat1 WHERE tbl NOT GLOB 'words*' ORDER BY 1, 2"));
     }
     content
 }

@@ -44,7 +44,8 @@ impl Attention {
                     factory.supervisor.attend(Some(key), replica.local.clone(), condition.clone(), voters);
                 self.supervising.spawn(task.map(move |()| key));
             }
-            if replica.kind.app.is_sql && (replica.feed.wants_purge() || are_settings_due(host, replica)) {
+            let wants_space = || replica.feed.wants_purge() || condition.is_shrinking();
+            if replica.kind.app.is_sql && (wants_space() || are_settings_due(host, replica)) {
                 unsettled.push(Arc::clone(replica));
             }
         }
@@ -73,7 +74,8 @@ fn are_settings_due(host: &GroupHost, replica: &GroupReplica) -> bool {
     replica.local.leads() && host.configured(replica).are_due_for_timers()
 }
 
-/// Keeps the [settings](crate::replica::settings) of these replicas current for their timers, and purges the entries from before the first ones.
+/// Keeps the [settings](crate::replica::settings) of these replicas current for their timers,
+/// purges the entries from before the first ones, and lets their databases shrink.
 async fn keep_settings(host: Arc<GroupHost>, replicas: Vec<Arc<GroupReplica>>) {
     for replica in replicas {
         if are_settings_due(&host, &replica) {
@@ -82,5 +84,6 @@ async fn keep_settings(host: Arc<GroupHost>, replicas: Vec<Arc<GroupReplica>>) {
             drop(tokio::time::timeout(host.election_timeout, settings.refresh(&hosted)).await);
         }
         replica.local.purge_if_wanted(&replica.feed).await;
+        replica.local.shrink_if_wanted(replica.kind.app, &replica.feed).await;
     }
 }

@@ -101,7 +101,7 @@ impl GroupHost {
         // These are the steps of `call` that may have to wait.
         let may_wait = self.default.space.is_pacing()
             || self.default.versions.differ()
-            || !self.configured(&replica).holds()
+            || !self.configured(&replica).is_ready()
             || calls.requests.iter().any(|it| take_fence(it).is_some());
         let admitted = self.count(
             replica,
@@ -150,7 +150,7 @@ impl GroupHost {
                 Needs { request: &request, group: Some(self.kind_and_nodes(replica.key.group())), format_4 };
             self.default.versions.admit(&self.default.changes, needs).await?;
         }
-        self.configured(replica).prepare(&Hosted(self, replica), &request).await?;
+        let _place = self.configured(replica).prepare(&Hosted(self, replica), &request).await?;
         if let Some((fence, unfenced)) = fenced {
             let (fence, unfenced) = (request.slice_ref(fence), owned(owner.as_deref(), unfenced)?);
             if let Some(response) = Box::pin(self.call_while_held(replica, fence, unfenced)).await? {
@@ -228,7 +228,8 @@ impl GroupHost {
         query: Bytes,
     ) -> Result<Response, Response> {
         let _admitted = self.admit(replica, InFlight::queries, query.len())?;
-        let places = || replica.queries.get_or_init(|| self.default.queries.sibling());
+        let places =
+            || replica.queries.get_or_init(|| self.default.queries.sibling(replica.feed.condition()));
         let beside = replica.kind.app.is_sql.then(|| (replica.kind.app, places()));
         Ok(Hosted(self, replica).query(consistency, query, beside).await)
     }

@@ -1,0 +1,115 @@
+//! The limits that a leader writes to the log, and when it renews them.
+//!
+//! The files of equal replicas differ, because a restore packs them. So sizes in the log refuse nothing. They
+//! only say which commands need the leader's verdict, which a [trial](crate::trial) bases on real bytes.
+
+use core::ops::RangeInclusive;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::growth::{COPIES, Room, Size};
+use crate::rules::Rules;
+use crate::scripts::Scripts;
+
+/// With less free space on the leader's disk, every command needs a verdict.
+const TIGHT_DISK_BYTES: u64 = 16 << 20;
+/// The same for the room below `with_max_bytes`.
+const TIGHT_QUOTA_BYTES: u64 = 64 << 10;
+/// Commands of this part of that room may follow one measurement. Indexes and pages take the rest.
+const CREDIT_DIVISOR: u64 = 4;
+/// What a command counts against that credit, besides its length.
+const COMMAND_BYTES: u64 = 256;
+
+/// What a program asks for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Options {
+    pub(crate) scripts: Scripts,
+    pub(crate) cache_bytes: u64,
+    pub(crate) max_bytes: Option<u64>,
+    pub(crate) max_steps: u64,
+    pub(crate) max_duration: Duration,
+}
+
+/// The limits that the log has set.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Limits {
+    pub(crate) rules: Rules,
+    pub(crate) max_steps: u64,
+    pub(crate) room: Room,
+    pub(crate) quota: Option<Quota>,
+}
+
+/// The leader's `with_max_bytes`, and how near its file was to that.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Quota {
+    pub(crate) max_bytes: u64,
+    /// Zero if every command needs a verdict.
+    room_bytes: u64,
+    /// The total cost of commands up to which that measurement holds. It limits a burst of small ones.
+    until: i64,
+}
+
+impl Limits {
+    /// The limits that this replica sets if it leads. Without the size of the disk, there are no verdicts.
+    pub(crate) fn wanted(rules: Rules, options: &Options, size: Size, free_bytes: u64) -> Self {
+        let Options { max_steps, max_bytes, .. } = *options;
+        if rules != Rules::Current || free_bytes == u64::MAX {
+            return Self { rules, max_steps, room: Room::wanted(max_bytes, size, free_bytes), quota: None };
+        }
+        let max_growth = Some(if free_bytes < TIGHT_DISK_BYTES { 0 } else { free_bytes / COPIES });
+        let quota = max_bytes.map(|max_bytes| Quota::wanted(max_bytes, size));
+        Self { rules, max_steps, room: Room { max_growth, ..Room::default() }, quota }
+    }
+
+    /// For which free space on the leader's disk these limits are close enough to the wanted ones, if any.
+    pub(crate) fn hold_for(self, options: &Options, size: Size) -> Option<RangeInclusive<u64>> {
+        if self.max_steps != options.max_steps {
+            return None;
+        }
+        let (Rules::Current, Some(bytes)) = (self.rules, self.room.max_growth) else {
+            return self.room.hold_for(options.max_bytes, size);
+        };
+        let has_same_quota = self.quota.map(|it| it.max_bytes) == options.max_bytes;
+        (has_same_quota && self.quota.is_none_or(|it| it.holds(size))).then(|| match bytes {
+            0 => 0..=TIGHT_DISK_BYTES / 4 * 5,
+            _ => TIGHT_DISK_BYTES.max(bytes.saturating_mul(2))..=bytes.saturating_mul(COPIES * 2),
+        })
+    }
+
+    /// What a command of this length costs.
+    pub(crate) fn cost(self, command_bytes: u64) -> u64 {
+        self.quota.map_or(0, |_| command_bytes.saturating_add(COMMAND_BYTES))
+    }
+
+    /// How many bytes the command that reaches this total cost may write without a verdict.
+    pub(crate) fn small_bytes(self, total_cost: i64) -> Option<u64> {
+        let by_quota = self.quota.map(|it| if total_cost <= it.until { it.room_bytes } else { 0 });
+        Some(self.room.max_growth?.min(by_quota.unwrap_or(u64::MAX)))
+    }
+
+    pub(crate) fn is_disk_tight(self) -> bool {
+        self.room.max_growth == Some(0)
+    }
+}
+
+impl Quota {
+    fn wanted(max_bytes: u64, size: Size) -> Self {
+        let left = max_bytes.saturating_sub(size.used_bytes);
+        let room_bytes = if left < TIGHT_QUOTA_BYTES { 0 } else { left };
+        Self {
+            max_bytes,
+            room_bytes,
+            until: size.growth.saturating_add_unsigned(room_bytes / CREDIT_DIVISOR),
+        }
+    }
+
+    fn holds(self, size: Size) -> bool {
+        let (room, wanted) = (self.room_bytes, Self::wanted(self.max_bytes, size).room_bytes);
+        if room == 0 {
+            return wanted < 2 * TIGHT_QUOTA_BYTES;
+        }
+        let has_credit = size.growth.saturating_add_unsigned(room / CREDIT_DIVISOR / 2) <= self.until;
+        has_credit && (room / 3 * 2..=room.saturating_mul(2)).contains(&wanted)
+    }
+}

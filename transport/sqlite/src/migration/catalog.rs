@@ -1,0 +1,52 @@
+//! Gives a script the same `sqlite_schema` on every replica.
+//!
+//! The real table has another order and other page numbers after a restore or a `VACUUM`. So a statement that
+//! reads it gets a sorted view instead, which also hides our own tables.
+
+use crate::authorizer::Author;
+use crate::error::Error;
+use crate::syntax::{Tokens, unquote};
+use crate::transaction::Transaction;
+
+const VIEW: &str = "[sqlite schema]";
+/// `OFFSET` keeps the planner from leaving out the sort.
+const ROWS: &str = "SELECT type, name, tbl_name, rootpage != 0 AS rootpage, sql FROM main.sqlite_schema
+    WHERE tbl_name NOT GLOB '_synod*' ORDER BY type != 'table', name, type LIMIT -1 OFFSET 0";
+
+/// Runs one statement of a script.
+pub(super) fn run(tx: &Transaction, statement: &str) -> Result<(), Error> {
+    let Some(sql) = redirect(statement) else { return tx.run_all(Author::Script, statement) };
+    tx.connection.execute_batch(&format!("CREATE TEMP VIEW {VIEW} AS {ROWS}"))?;
+    tx.run_all(Author::Script, &sql)?;
+    Ok(tx.connection.execute_batch(&format!("DROP VIEW {VIEW}"))?)
+}
+
+/// `None` if the statement doesn't name the table, or only stores that name in a definition.
+fn redirect(statement: &str) -> Option<String> {
+    let is = |token: &str, words: &[&str]| {
+        !token.starts_with('\'') && words.iter().any(|it| unquote(token).eq_ignore_ascii_case(it))
+    };
+    let is_schema = |token: &str| is(token, &["sqlite_schema", "sqlite_master"]);
+    let mut tokens = Tokens(statement);
+    let kind = tokens.clone().find(|it| !is(it, &["CREATE", "TEMP", "TEMPORARY"]))?;
+    if is(kind, &["VIEW", "TRIGGER", "ANALYZE"]) || !tokens.clone().any(is_schema) {
+        return None;
+    }
+    let (mut sql, mut rest) = (String::new(), statement);
+    while let Some(token) = tokens.next() {
+        let mut next = tokens.clone();
+        let qualifies =
+            is(token, &["main"]) && next.next() == Some(".") && next.next().is_some_and(is_schema);
+        // Keep the spaces and comments, which may be part of a column's name.
+        sql.push_str(rest.get(..rest.len() - tokens.0.len() - token.len())?);
+        sql.push_str(if qualifies {
+            "temp"
+        } else if is_schema(token) {
+            VIEW
+        } else {
+            token
+        });
+        rest = tokens.0;
+    }
+    Some(sql)
+}
