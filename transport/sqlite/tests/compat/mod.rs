@@ -1,6 +1,7 @@
 //! Opens data directories and backups of the releases, with migrations and pending timers.
-//! `fixtures/generate.rs` says what is in them.
+//! The programs in `fixtures` say what is in them.
 
+mod jobs;
 mod notes;
 mod signatures;
 
@@ -42,9 +43,57 @@ async fn a_backup_restores_its_rows_and_timers() {
     }
 }
 
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_backup_that_release_5_has_taken_after_a_vacuum_restores_and_exports() {
+    let folder = unpack_named("v5", "jobs");
+    let path = |name| folder.path().join(name);
+    synod_sqlite::export(synod::backup::read_state(path("backup"), None).unwrap(), path("export")).unwrap();
+    let export = synod_sqlite::rusqlite::Connection::open(path("export")).unwrap();
+    assert_eq!(
+        export.query_row("SELECT text FROM words('tea')", [], |row| row.get(0)),
+        Ok("green tea".to_owned())
+    );
+    synod::backup::restore(path("backup"), path("restored"), |_, _| ()).unwrap();
+    runs_the_refused_jobs(folder.path(), "restored").await;
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn what_release_5_has_refused_stays_refused_in_its_log_and_works_now() {
+    for replays in [false, true] {
+        let folder = unpack_named("v5", "jobs");
+        if replays {
+            std::fs::remove_dir_all(folder.path().join("data/replica-state/default")).unwrap();
+        }
+        runs_the_refused_jobs(folder.path(), "data").await;
+    }
+}
+
+async fn runs_the_refused_jobs(folder: &Path, data: &str) {
+    let node = jobs::start(folder.join(data), Start::Existing).await;
+    let summary = async || {
+        let sql = "SELECT (SELECT max(length(v)) FROM cache), (SELECT group_concat(id) FROM users),
+            (SELECT group_concat(user) FROM posts), (SELECT count(*) FROM words('tea OR guest'))";
+        let read = move |app: &synod_sqlite::Sqlite<jobs::Jobs>| crate::support::rows(app.read()?, sql);
+        node.read(Consistency::Linearizable, read).await.unwrap().unwrap()
+    };
+    assert_eq!(summary().await, "1000,1,2,1,2,1");
+    let client = node.client().with_timeout(TIMEOUT);
+    for (version, sql) in [(0, jobs::REFRESH)].into_iter().chain(jobs::REFUSED) {
+        client.call(&(version, sql.to_owned())).await.expect(sql);
+    }
+    assert_eq!(summary().await, "999,1,3,1,2");
+    node.stop().await;
+}
+
 fn unpack(version: &str) -> TempDir {
+    unpack_named(version, "notes")
+}
+
+fn unpack_named(version: &str, name: &str) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
-    let archive = format!("{}/tests/compat/fixtures/{version}/notes.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let archive = format!("{}/tests/compat/fixtures/{version}/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     synod_kit::output(std::process::Command::new("tar").args(["-xzf", &archive, "-C"]).arg(folder.path()))
         .unwrap();
     folder
