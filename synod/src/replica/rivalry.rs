@@ -14,6 +14,7 @@ use super::group::DefaultReplica;
 use super::peers::StoredPeers;
 use crate::address::{includes, is_same};
 use crate::base::error::StartError;
+use crate::base::message::InitialCluster;
 use crate::base::message::takeover::{Restoration, Takeover, is_named_apart};
 use crate::base::quorum::is_majority;
 use crate::net::rpc::{Description, Probe, Request, Response, Router, Stage, Target};
@@ -156,7 +157,7 @@ fn may_have_had_lone_list(other: &Description, own: &str) -> bool {
     let Stage::Member { initial_cluster, .. } = &other.stage else { return false };
     // Release 5a67fd69 stores no member's list, and relies on this node to stop.
     let cannot_tell = initial_cluster.is_none() && other.configuration.is_none();
-    let founder = initial_cluster.as_ref().and_then(|it| it.lone_founder());
+    let founder = initial_cluster.as_ref().and_then(InitialCluster::lone_founder);
     cannot_tell || founder.iter().chain(&other.self_listed).any(|it| is_same(it, own))
 }
 

@@ -7,6 +7,7 @@ mod import;
 mod shrinking;
 mod unused;
 
+use core::cell::Cell;
 use core::ops::RangeInclusive;
 use core::task::{Poll, ready};
 use core::time::Duration;
@@ -34,7 +35,6 @@ use crate::transaction::Transaction;
 use crate::work::Work;
 use crate::{deferred, functions, math, snapshot};
 pub(crate) use commands::Needs;
-use shrinking::Shrinking;
 
 const FILE: &str = "state.sqlite";
 /// `PRAGMA application_id`: "Synd".
@@ -68,7 +68,10 @@ pub(crate) struct Database {
     has_new_schema: bool,
     /// The [version](Monitor::version) at which the planner had the replicated statistics.
     statistics_checked_at: Option<i64>,
-    shrinking: Shrinking,
+    /// The free pages at the last look that found no reason to shrink.
+    tolerated_pages: Cell<u64>,
+    /// When to go on shrinking, if work is left.
+    shrinks_at: Cell<Option<Instant>>,
     /// The last command that has waited for room, and since when.
     crowded: Option<(u64, Instant)>,
     /// What the last command has shown, until the next commit.
@@ -84,7 +87,7 @@ pub(crate) struct Database {
     /// Whether commands were undone that the replica still counts as applied. The replica calls `rollback` before it repeats them.
     has_lost_commands: bool,
     is_restoring: bool,
-    has_math: core::cell::Cell<bool>,
+    has_math: Cell<bool>,
     monitor: Monitor,
     _temporary_files: Option<TemporaryFiles>,
 }
@@ -284,7 +287,8 @@ impl Database {
             uncommitted_steps: 0,
             has_new_schema: false,
             statistics_checked_at: None,
-            shrinking: Shrinking::default(),
+            tolerated_pages: Cell::new(0),
+            shrinks_at: Cell::new(None),
             crowded: None,
             extent: Extent::default(),
             limits: None,

@@ -1,7 +1,6 @@
 //! Gives the free pages of a database back to the file system. Each replica does that alone: after a commit, and
 //! when its node sees that work is left.
 
-use core::cell::Cell;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
@@ -29,28 +28,17 @@ const ONLINE_COPY_BYTES: u64 = 32 << 20;
 const COPY: &str = "sqlite-synod-tmp";
 const COPY_JOURNAL: &str = "sqlite-synod-tmp-journal";
 
-#[derive(Debug, Default)]
-pub(super) struct Shrinking {
-    /// The free pages at the last look that found nothing to do.
-    tolerated_pages: Cell<u64>,
-    /// Set while work is left.
-    paused_until: Cell<Option<Instant>>,
-}
-
 impl Database {
     /// Whether to call [`shrink`](Self::shrink). This is fast inside a transaction.
     pub(super) fn may_shrink(&self) -> Result<bool, Error> {
-        let (free, tolerated) =
-            (self.pages("/*synod*/ PRAGMA freelist_count")?, &self.shrinking.tolerated_pages);
+        let (free, tolerated) = (self.pages("/*synod*/ PRAGMA freelist_count")?, &self.tolerated_pages);
         tolerated.set(tolerated.get().min(free));
         Ok(free >= tolerated.get() + LEAST_FREE_PAGES)
     }
 
     /// Takes a turn, unless it is too early. A failure only costs space, so it is logged.
     pub(crate) fn shrink(&self, is_serving: bool) {
-        if self.committed().is_err()
-            || self.shrinking.paused_until.get().is_some_and(|it| Instant::now() < it)
-        {
+        if self.committed().is_err() || self.shrinks_at.get().is_some_and(|it| Instant::now() < it) {
             return;
         }
         let pause = match self.try_shrink(is_serving) {
@@ -61,7 +49,7 @@ impl Database {
                 Some(PAUSE_AFTER_FAILURE)
             }
         };
-        self.shrinking.paused_until.set(pause.map(|pause| Instant::now() + pause));
+        self.shrinks_at.set(pause.map(|pause| Instant::now() + pause));
         self.monitor.condition().set_shrinking(pause.is_some());
     }
 
@@ -70,9 +58,9 @@ impl Database {
         self.remove_copy()?;
         let (all, free) =
             (self.pages("/*synod*/ PRAGMA page_count")?, self.pages("/*synod*/ PRAGMA freelist_count")?);
-        let has_begun = self.shrinking.paused_until.get().is_some();
+        let has_begun = self.shrinks_at.get().is_some();
         if free >= LEAST_FREE_PAGES && (has_begun || free >= all / 4) {
-            self.shrinking.tolerated_pages.set(0);
+            self.tolerated_pages.set(0);
             if self.pages("/*synod*/ PRAGMA auto_vacuum")? != 0 {
                 return self.move_pages(free);
             }
@@ -86,7 +74,7 @@ impl Database {
                 return self.remove_copy().and(replaced).map(|()| true);
             }
         }
-        self.shrinking.tolerated_pages.set(free);
+        self.tolerated_pages.set(free);
         Ok(true)
     }
 

@@ -71,13 +71,14 @@ impl Effect {
         match Vec::from_iter(head.iter().map(String::as_str)).as_slice() {
             ["begin", ..] => Self::Begin,
             ["commit" | "end", ..] => Self::Commit,
-            ["vacuum"] | ["vacuum", "main"] => Self::Skipped,
             ["pragma", "foreign_keys", "=" | "(", "+", value, ..]
             | ["pragma", "foreign_keys", "=" | "(", value, ..] => Self::SetKeys(syntax::is_true(value)),
             ["pragma", "foreign_key_check", ..] => Self::CheckKeys,
             ["pragma", name, ..] if SKIPPED_PRAGMAS.contains(name) => Self::Skipped,
-            // These are the defaults.
-            ["pragma", "encoding", _, "utf-8" | "utf8", ..] => Self::Skipped,
+            // The replica shrinks its file itself, and the pragmas below set the defaults.
+            ["vacuum"] | ["vacuum", "main"] | ["pragma", "encoding", _, "utf-8" | "utf8", ..] => {
+                Self::Skipped
+            }
             ["pragma", "recursive_triggers" | "case_sensitive_like", _, value] if !syntax::is_true(value) => {
                 Self::Skipped
             }
