@@ -53,6 +53,8 @@ struct Group {
     log_format: u8,
     /// What the leaders take for the free space of their disks.
     free_bytes: u64,
+    /// No command has one of these words.
+    avoided: &'static [&'static str],
     log: Vec<Entry>,
     /// The index of each command, and whether the plain database has accepted it.
     outcomes: std::collections::BTreeMap<u64, bool>,
@@ -83,7 +85,18 @@ impl Group {
         let newest = Scripts { schema: sql::schema(&mut rng).leak(), migrations: &[] };
         let (nodes, model) = (Vec::from_iter((0..3).map(|_| Node::new(newest))), Model::new(newest.schema));
         let (log, outcomes, corrections) = Default::default();
-        Self { rng, log_format, free_bytes: 1 << 30, log, outcomes, nodes, newest, corrections, model }
+        Self {
+            rng,
+            log_format,
+            free_bytes: 1 << 30,
+            avoided: &[],
+            log,
+            outcomes,
+            nodes,
+            newest,
+            corrections,
+            model,
+        }
     }
 
     fn step(&mut self) -> Result<(), String> {
@@ -161,7 +174,8 @@ impl Group {
         }
         let (program, wall) = (self.nodes[leader].program, Duration::from_secs(self.log.len() as u64 + 1));
         let version = if self.rng.below(2) == 0 { 0 } else { program.migrations.len() };
-        let statement = sql::statement(&mut self.rng);
+        let mut statements = core::iter::repeat_with(|| sql::statement(&mut self.rng));
+        let statement = statements.find(|sql| !self.avoided.iter().any(|it| sql.contains(it))).unwrap();
         let stamp = Stamp { after: LogIndex::ZERO, since: Duration::ZERO, wall };
         self.append((self.nodes[leader].replica.timing().unwrap().encode)(stamp).into());
         self.append(Member::plain(&(version, statement.clone())).unwrap().into());
@@ -232,7 +246,11 @@ impl Group {
 }
 
 fn run(seed: u64, log_format: u8) -> Result<(), String> {
-    let mut group = Group::new(seed, log_format);
+    run_without(seed, log_format, &[])
+}
+
+fn run_without(seed: u64, log_format: u8, avoided: &'static [&'static str]) -> Result<(), String> {
+    let mut group = Group { avoided, ..Group::new(seed, log_format) };
     (0..40)
         .try_for_each(|_| group.step())
         .and_then(|()| group.finish())
@@ -264,8 +282,14 @@ fn without_the_sql_in_the_log_a_corrected_migration_splits_the_replicas() {
 #[synod_slow::slow]
 #[test]
 fn the_rules_of_release_5_refuse_needlessly() {
-    for reason in ["would exceed its limit", "too little room", "A script that drops a table"] {
-        let mut failures = (0..1000).filter_map(|seed| run(seed, 5).err());
+    // A history ends at its first failure, so the rare one needs commands that release 5 accepts.
+    let others: &[&str] = &["ANALYZE", "ROLLBACK", "cache"];
+    for (reason, avoided) in [
+        ("would exceed its limit", &[][..]),
+        ("too little room", &[]),
+        ("A script that drops a table", others),
+    ] {
+        let mut failures = (0..1000).filter_map(|seed| run_without(seed, 5, avoided).err());
         assert!(failures.any(|why| why.contains("needless") && why.contains(reason)), "{reason}");
     }
 }
