@@ -140,5 +140,5 @@ async fn a_check_of_the_origin_that_another_transaction_blocks_is_repeated() {
         WAIT.until_async(async || attempts.insert(server.value(waiting).await) && attempts.len() > 2).await;
         blocker.batch_execute("commit").await.unwrap();
     };
-    tokio::join!(soon(locks.lock("a")), unblock).0.unwrap();
+    drop(tokio::join!(soon(locks.lock("a")), unblock).0.unwrap());
 }
