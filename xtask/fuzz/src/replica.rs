@@ -14,7 +14,7 @@ pub fn replica_message(data: &[u8]) {
 /// Each kind of message with zeros in all fields, and invitations with a roster.
 pub fn replica_message_seeds() -> Vec<Vec<u8>> {
     let lengths =
-        [(0, 0), (1, 20), (2, 66), (3, 40), (16, 49), (17, 3), (18, 4), (19, 4), (20, 4), (255, 26)];
+        [(0, 0), (1, 20), (2, 90), (3, 40), (16, 49), (17, 3), (18, 4), (19, 4), (20, 4), (255, 26)];
     let mut seeds = Vec::from(lengths.map(|(kind, len)| [vec![kind], vec![0; len]].concat()));
     let (head, contact) = ([&[1; 21][..], &[0; 8], &[1; 9]].concat(), [&[1][..], &[0; 23]].concat());
     seeds.extend(configuration_seeds().iter().map(|members| [&head[..], members, &contact].concat()));
