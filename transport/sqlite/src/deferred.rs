@@ -6,7 +6,7 @@
 
 use rusqlite::{Connection, StatementStatus, ffi};
 
-use crate::error::Error;
+use crate::error::{Error, FOREIGN_KEY_FAILED};
 
 /// Creates those tables, unless they exist.
 pub(crate) fn prepare(connection: &Connection) -> Result<(), Error> {
@@ -27,5 +27,5 @@ pub(crate) fn check(connection: &Connection) -> Result<(), Error> {
         return Ok(());
     }
     let code = ffi::Error::new(ffi::SQLITE_CONSTRAINT_FOREIGNKEY);
-    Err(rusqlite::Error::SqliteFailure(code, Some("FOREIGN KEY constraint failed".to_owned())).into())
+    Err(rusqlite::Error::SqliteFailure(code, Some(FOREIGN_KEY_FAILED.to_owned())).into())
 }

@@ -6,6 +6,9 @@ use rusqlite::ffi;
 use serde::{Deserialize, Serialize};
 use synod_service::StoreError;
 
+/// SQLite's message for any violation of a foreign key.
+pub(crate) const FOREIGN_KEY_FAILED: &str = "FOREIGN KEY constraint failed";
+
 /// Why a statement, a command or a query has failed. It can be part of a query's reply.
 ///
 /// An error is either [local](Self::is_local) to one replica, or the same on all replicas.
@@ -40,6 +43,18 @@ impl Error {
     /// SQLite's extended result code, if the error comes from SQLite.
     pub fn code(&self) -> Option<i32> {
         self.code
+    }
+
+    /// A violation that one of our own checks has found.
+    pub(crate) fn foreign_key(details: impl fmt::Display) -> Self {
+        let code = Some(ffi::SQLITE_CONSTRAINT_FOREIGNKEY);
+        Self { is_local: false, code, message: format!("{FOREIGN_KEY_FAILED}: {details}") }
+    }
+
+    /// SQLite enforces `RESTRICT` with a trigger, so only the message tells that from the application's `RAISE`.
+    pub(crate) fn is_foreign_key_violation(&self) -> bool {
+        self.code == Some(ffi::SQLITE_CONSTRAINT_FOREIGNKEY)
+            || self.code == Some(ffi::SQLITE_CONSTRAINT_TRIGGER) && self.message == FOREIGN_KEY_FAILED
     }
 
     pub(crate) fn is_full(&self) -> bool {

@@ -75,7 +75,7 @@ fn run_script(tx: &Transaction, sql: &str, rules: Rules) -> Result<(), Error> {
         connection.execute_batch("ROLLBACK TO _synod_script; PRAGMA writable_schema = RESET")?;
         attempt(tx, &plan, second, rules)
     });
-    outcome.map_err(|error| match is_current && error.to_string().starts_with("FOREIGN KEY") {
+    outcome.map_err(|error| match is_current && error.is_foreign_key_violation() {
         true if !plan.has_pragma || plan.steps.iter().any(|it| it.rebuilds) => {
             error.with_advice(STATE_THE_PRAGMA)
         }

@@ -227,6 +227,39 @@ fn a_key_may_have_several_columns_nulls_and_a_new_type() {
     assert_names_the_pragma(Rig::<Swapped>::new().with_verdicts().call(at(1, "SELECT 1")));
 }
 
+/// The check runs the `SELECT` ahead of its statement, where these give the banned user's key instead of a `NULL`.
+#[synod_slow::slow]
+#[test]
+fn a_copy_that_depends_on_its_own_insertions_is_refused() {
+    assert_all_refused! {
+        rebuild!("CREATE TABLE staff (name, n); INSERT INTO staff (rowid, name, n) VALUES (8, 'kept', 1), (9, 'admin', 2);
+            INSERT INTO new SELECT (SELECT id FROM users WHERE id = n AND last_insert_rowid() = 9), name, 0 FROM staff"),
+        rebuild!("CREATE TABLE staff (name, n); INSERT INTO staff (rowid, name, n) VALUES (8, 'kept', 1), (9, 'admin', 2);
+            CREATE VIEW a AS SELECT (SELECT id FROM users WHERE id = n AND last_insert_rowid() = 9), name, 0 FROM staff;
+            INSERT INTO new SELECT * FROM a; DROP VIEW a"),
+        "CREATE TABLE new (id INTEGER PRIMARY KEY, name, salt DEFAULT (random()));
+         INSERT INTO new (id, name) SELECT (SELECT id FROM users WHERE id = u.id AND random() NOTNULL), name FROM users u;
+         DROP TABLE users; ALTER TABLE new RENAME TO users",
+    }
+    let counted = migrated!(
+        CASCADING,
+        "CREATE TABLE new (id INTEGER PRIMARY KEY, name, salt DEFAULT (random()));
+         INSERT INTO new (id, name) SELECT id, name FROM users; INSERT INTO admins SELECT last_insert_rowid();
+         DROP TABLE users; ALTER TABLE new RENAME TO users"
+    );
+    assert_eq!(counted.unwrap(), "banned,of banned;kept,of kept");
+}
+
+#[test]
+fn only_a_violated_foreign_key_names_the_pragma() {
+    assert_names_the_pragma(migrated!(accounts!("ON DELETE RESTRICT"), "DELETE FROM users"));
+    let raised = migrated!(
+        CASCADING,
+        "CREATE TRIGGER t BEFORE DELETE ON keys BEGIN SELECT RAISE(ABORT, 'FOREIGN KEYS are ours'); END; DELETE FROM keys"
+    );
+    assert!(raised.unwrap_err().ends_with("FOREIGN KEYS are ours"));
+}
+
 /// In log format 6, only the leader runs the `SELECT` ahead of its statement.
 #[synod_slow::slow]
 #[test]

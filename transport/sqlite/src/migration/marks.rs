@@ -33,6 +33,8 @@ pub(super) struct Marks {
     last: u64,
     /// The keys that the current statement copies to, and how many rows must have `NULL` in them afterwards.
     nulls: BTreeMap<Key, u64>,
+    /// The generator's state after the `SELECT` of the current statement, if that draws random numbers.
+    random: Option<u64>,
 }
 
 /// What some rows have in the columns of a key.
@@ -74,7 +76,7 @@ impl Marks {
             {
                 let (positions, target): (Vec<_>, Key) =
                     copy.iter().map(|it| (it.position, it.target.clone())).unzip();
-                let Some(delivered) = Values::selected(tx, &select.sql, &positions)? else { continue };
+                let Some(delivered) = self.select(tx, &select.sql, &positions)? else { continue };
                 let source = self.mark(connection, table, key)?;
                 let marks =
                     Vec::from_iter(delivered.is_unique.into_keys().map(|it| (it, source.get(&it).copied())));
@@ -95,15 +97,40 @@ impl Marks {
         Ok(())
     }
 
+    /// Runs a `SELECT` of the script ahead of its statement, within the script's limits. That statement then gets the
+    /// same random numbers and the same budget as on a replica that doesn't do this. `None` if it fails.
+    fn select(&mut self, tx: &Transaction, sql: &str, positions: &[usize]) -> Result<Option<Values>, Error> {
+        let (random, spent) = {
+            let mut shared = tx.guard.lock();
+            shared.work.parse();
+            (shared.random, shared.work.spent())
+        };
+        let values = tx.guard.run(Author::Script, || {
+            tx.guard.count(&mut tx.connection.prepare(sql)?, |it| Values::read(it, positions))
+        });
+        if let Some(failure) = tx.guard.obstacle(true) {
+            return Err(failure);
+        }
+        let mut shared = tx.guard.lock();
+        self.random = Some(core::mem::replace(&mut shared.random, random)).filter(|it| *it != random);
+        shared.work.refund(spent);
+        Ok(values.ok())
+    }
+
     /// Follows a statement that has succeeded, and removes the marks that it may have made wrong.
     pub(super) fn follow(
         &mut self,
-        connection: &Connection,
+        tx: &Transaction,
         step: &Step<'_>,
         changed: &[(String, Change)],
     ) -> Result<(), Error> {
         self.rename(&step.effect);
-        let nulls = core::mem::take(&mut self.nulls);
+        let (connection, nulls) = (&tx.connection, core::mem::take(&mut self.nulls));
+        // A default has drawn random numbers too, so the `SELECT` has got others than in our run.
+        let has_differed = self.random.take().is_some_and(|it| it != tx.guard.lock().random);
+        if let Some(fill) = step.effect.fill().filter(|_| has_differed) {
+            self.tables.remove(&fill.table);
+        }
         for (table, keys) in &mut self.tables {
             let changes = Vec::from_iter(changed.iter().filter(|it| it.0 == *table).map(|it| &it.1));
             let fill = step.effect.fill().filter(|it| it.table == *table);
@@ -165,26 +192,6 @@ impl Values {
             Err(error) if !error.is_local() => Ok(Self::default()),
             select => Self::read(&mut select?, &Vec::from_iter(0..key.len())),
         }
-    }
-
-    /// Runs a `SELECT` of the script ahead of its statement, within the script's limits. That statement then gets the
-    /// same random numbers and the same budget as on a replica that doesn't do this. `None` if it fails.
-    fn selected(tx: &Transaction, sql: &str, positions: &[usize]) -> Result<Option<Self>, Error> {
-        let (random, spent) = {
-            let mut shared = tx.guard.lock();
-            shared.work.parse();
-            (shared.random, shared.work.spent())
-        };
-        let values = tx.guard.run(Author::Script, || {
-            tx.guard.count(&mut tx.connection.prepare(sql)?, |it| Self::read(it, positions))
-        });
-        if let Some(failure) = tx.guard.obstacle(true) {
-            return Err(failure);
-        }
-        let mut shared = tx.guard.lock();
-        shared.random = random;
-        shared.work.refund(spent);
-        Ok(values.ok())
     }
 
     fn read(select: &mut Statement<'_>, positions: &[usize]) -> Result<Self, Error> {

@@ -94,7 +94,7 @@ impl Owners {
         if keys == Keys::Plain {
             return Ok(());
         }
-        self.marks.follow(connection, step, &changed)?;
+        self.marks.follow(tx, step, &changed)?;
         if step.is_spared(keys) && !matches!(step.effect, Effect::Drop(_)) {
             check_keys_kept(connection, step, changed)?;
         }
@@ -243,5 +243,5 @@ fn count(connection: &Connection, references: &[Reference]) -> Result<u64, Error
 }
 
 fn violation(table: &str, deed: &str) -> Error {
-    Error::refused(format!("FOREIGN KEY constraint failed: rows refer to {table}, and the script {deed}"))
+    Error::foreign_key(format_args!("rows refer to {table}, and the script {deed}"))
 }

@@ -43,9 +43,8 @@ impl Orphans {
             };
             if parents.values().sum::<u64>() > earlier {
                 let parents = Vec::from_iter(parents.into_keys()).join(", ");
-                return Err(Error::refused(format!(
-                    "FOREIGN KEY constraint failed: rows of {child} would refer to missing rows of {parents}; keep those rows, or \
-                     delete the references first"
+                return Err(Error::foreign_key(format_args!(
+                    "rows of {child} would refer to missing rows of {parents}; keep those rows, or delete the references first"
                 )));
             }
         }

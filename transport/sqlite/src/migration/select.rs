@@ -31,7 +31,7 @@ impl Select {
         let (select, _) =
             split_before(rest, &[&["RETURNING"], &["ON", "CONFLICT", "("], &["ON", "CONFLICT", "DO"]]);
         let sql = format!("{with} {select}");
-        if select.is_empty() || is_compound(&sql, &mut views(connection)?) {
+        if select.is_empty() || is_opaque(&sql, &mut views(connection)?) {
             return Ok(Self::default());
         }
         let prepared = match connection.prepare(&sql).map_err(Error::from) {
@@ -66,18 +66,21 @@ impl Select {
     }
 }
 
-/// SQLite describes only one side of a union, and only one row of `VALUES`.
-fn is_compound(sql: &str, unseen_views: &mut BTreeMap<String, String>) -> bool {
+/// SQLite describes only one side of a union, and only one row of `VALUES`. The counters can change while the
+/// statement runs, so a run ahead of it would give other rows.
+fn is_opaque(sql: &str, unseen_views: &mut BTreeMap<String, String>) -> bool {
     let mut tokens = Tokens(sql);
     while let Some(token) = tokens.next() {
         let has_subquery = || {
             let rows = tokens.clone().until_closed().unwrap_or(tokens.0);
             Tokens(rows).any(|it| it.eq_ignore_ascii_case("SELECT"))
         };
-        let view = unseen_views.remove(&unquote(token).to_ascii_lowercase());
+        let name = unquote(token).to_ascii_lowercase();
+        let view = unseen_views.remove(&name);
         if token.eq_ignore_ascii_case("UNION")
             || token.eq_ignore_ascii_case("VALUES") && has_subquery()
-            || view.is_some_and(|it| is_compound(&it, unseen_views))
+            || ["last_insert_rowid", "changes"].contains(&name.as_str()) && tokens.clone().next() == Some("(")
+            || view.is_some_and(|it| is_opaque(&it, unseen_views))
         {
             return true;
         }
