@@ -22,7 +22,8 @@ pub(crate) const PLAINTEXT: &str = "identity/etcd-plaintext";
 const RESTORED: &str = "etcd-restored-elsewhere";
 /// What `synodctl restore` leaves in a directory that it has refused.
 const REFUSED: &str = "synod-restore-failed";
-const STAGING: &str = "etcd-restoring";
+/// Every start removes it, so it has a name that no operator would choose for files of their own.
+const STAGING: &str = ".synod-etcd-restore.tmp";
 
 pub(crate) struct DataDirectory {
     root: PathBuf,

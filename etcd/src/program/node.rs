@@ -240,7 +240,18 @@ fn socket(address: SocketAddr, is_dual_stack: bool) -> std::io::Result<TcpSocket
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser as _;
+
     use super::*;
+
+    #[test]
+    fn a_new_lone_member_lists_the_name_that_it_advertises() {
+        let data = tempfile::tempdir().unwrap();
+        let flags = "synod-etcd --initial-advertise-peer-urls http://localhost:2380 \
+                     --initial-cluster default=http://127.0.0.1:2380 --data-dir";
+        let cli = crate::Cli::parse_from(flags.split(' ').chain(data.path().to_str()));
+        assert_eq!(config(&cli.flags).unwrap().0.bootstrap, ["localhost:2380"]);
+    }
 
     #[test]
     fn a_low_snapshot_count_applies_only_to_a_small_state() {
