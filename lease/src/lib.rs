@@ -1,6 +1,4 @@
-// The first program of the README needs a database, so `xtask/databases` runs them all.
-#![cfg_attr(not(doctest), doc = include_str!("../README.md"))]
-#![cfg_attr(doctest, doc = "See the README.")]
+#![doc = include_str!("../README.md")]
 
 pub mod cas;
 mod clock;
