@@ -201,6 +201,7 @@ impl<H: ConfigurationHistory> Raft<H> {
             read_rounds: Default::default(),
             reads: Default::default(),
             transfer: None,
+            last_choice: None,
             gave_up_lease: false,
             change: None,
         }));

@@ -82,7 +82,7 @@ impl<H: ConfigurationHistory> Raft<H> {
         let next = self.replica.history.committed(commit);
         let State::Leader(leader) = &mut self.state else { return };
         if leader.transfer.is_some() {
-            return;
+            return self.continue_handover(effects);
         }
         let Some(request) = next else {
             let is_committed =

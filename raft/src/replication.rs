@@ -87,7 +87,7 @@ impl<H: ConfigurationHistory> Raft<H> {
                 let time = self.now.since(Instant::ZERO.plus(self.config.heartbeat_interval));
                 leader.round = leader.round.max(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
             }
-            self.end_late_transfer(effects);
+            self.continue_handover(effects);
             self.send_heartbeats(effects);
             self.repeat_lost(effects);
             self.continue_change(effects);
@@ -132,7 +132,7 @@ impl<H: ConfigurationHistory> Raft<H> {
         let is_transferring = leader.transfer.is_some();
         self.advance_commit(effects);
         if is_transferring {
-            self.hand_over(effects);
+            self.continue_handover(effects);
         }
         self.replicate_to(slot, effects);
         Ok(())

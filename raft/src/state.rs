@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_transport::ids::{LogIndex, NodeId, Tag, Term};
 use synod_transport::machine::{Effects, Event, Fatal, Refusal, Role};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, QuorumSystem, Situation, Static};
-use synod_transport::replication::replica::{Followers, Participant, Questions};
+use synod_transport::replication::replica::{Followers, Participant, Questions, Transfer};
 use synod_transport::replication::{
     Arrival, Config, ConfigError, DiskLatency, Failover, News, ReplicatedLog, RestoreError, TermLog,
 };
@@ -96,6 +96,8 @@ pub(crate) struct Leader {
     pub(crate) read_rounds: VecDeque<ReadRound>,
     pub(crate) reads: VecDeque<Asker>,
     pub(crate) transfer: Option<Transfer>,
+    /// The target of the last transfer.
+    pub(crate) last_choice: Option<NodeId>,
     /// Whether another node may have been asked to start an election. It doesn't wait for this leader's lease.
     pub(crate) gave_up_lease: bool,
     /// The request whose change isn't committed yet, and the index of its first entry.
@@ -125,19 +127,6 @@ pub(crate) struct Asked {
     pub(crate) tag: Tag,
     pub(crate) number: u64,
     pub(crate) until: Instant,
-}
-
-/// A transfer in progress.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) struct Transfer {
-    /// The next leader.
-    pub(crate) to: NodeId,
-    /// The request, if a caller has asked for this.
-    pub(crate) tag: Option<Tag>,
-    /// When to give up.
-    pub(crate) until: Instant,
-    /// Whether that node knows.
-    pub(crate) is_asked: bool,
 }
 
 impl<H: ConfigurationHistory> Raft<H> {
@@ -326,6 +315,10 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for Raft<H> {
 
     fn has_slow_disk(&self) -> bool {
         self.disks.is_slow()
+    }
+
+    fn take_resignation(&mut self) -> bool {
+        self.replica.take_resignation()
     }
 
     fn trust_seed(&mut self) {

@@ -1,15 +1,14 @@
-//! Leadership transfer: thesis, section 3.10.
+//! Leadership transfer: thesis, section 3.10. [`Transfer`] says when the leader asks its successor to start an election.
 //!
-//! The leader accepts no more commands, and waits until the new leader has its whole log. Then it asks that node to start an
-//! election at once, without waiting for a timeout. The others would normally protect a healthy leader, so the new
-//! candidate tells them that the leader has agreed.
+//! The others would normally protect a healthy leader, so the new candidate tells them that the leader has agreed.
 
 use synod_transport::ids::{NodeId, Tag};
 use synod_transport::machine::{Event, Fatal, Refusal, Role};
-use synod_transport::quorum::ConfigurationHistory;
+use synod_transport::quorum::{ConfigurationHistory, NodeSet};
+use synod_transport::replication::replica::{Due, Transfer};
 
 use crate::message::Message;
-use crate::state::{EffectsOf, Raft, State, Transfer};
+use crate::state::{EffectsOf, Raft, State};
 
 impl<H: ConfigurationHistory> Raft<H> {
     pub(crate) fn on_transfer(&mut self, tag: Tag, to: Option<NodeId>, effects: &mut EffectsOf<H>) {
@@ -28,7 +27,9 @@ impl<H: ConfigurationHistory> Raft<H> {
     #[cold]
     pub(crate) fn time_disk(&mut self, effects: &mut EffectsOf<H>) {
         let leads = self.role() == Role::Leader;
-        if !self.disks.time_entry(self.now, self.replica.indexes(), leads, &self.config) {
+        if !self.disks.time_entry(self.now, self.replica.indexes(), leads, &self.config)
+            || !self.replica.resign()
+        {
             return;
         }
         let is_free = matches!(&self.state, State::Leader(leader) if leader.transfer.is_none());
@@ -37,46 +38,42 @@ impl<H: ConfigurationHistory> Raft<H> {
         }
     }
 
-    /// The best peer among those that could lead: one that answers, and has a long log.
     pub(crate) fn successor(&self, could_lead: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-        let matched = self.matched().unwrap_or_default();
-        let peers = self.peers().filter(|(_, id)| could_lead(*id));
-        let live = self.live();
-        let rank = |(slot, _): &(usize, NodeId)| (live.contains(*slot), matched.get(*slot).copied());
-        peers.max_by_key(rank).map(|(_, id)| id)
+        let State::Leader(leader) = &self.state else { return None };
+        leader.followers.successor(
+            (self.config.id, leader.last_choice),
+            self.live(),
+            &self.replica,
+            could_lead,
+        )
     }
 
     pub(crate) fn transfer(&mut self, to: NodeId, tag: Option<Tag>, effects: &mut EffectsOf<H>) {
-        let until = self.now.plus(self.config.election_timeout).plus(2 * self.disks.allowance(&self.config));
         let State::Leader(leader) = &mut self.state else { return };
-        leader.transfer = Some(Transfer { to, tag, until, is_asked: false });
-        self.hand_over(effects);
+        leader.transfer = Some(Transfer::new(to, tag, self.now, self.replica.commit));
+        leader.last_choice = Some(to);
+        self.continue_handover(effects);
     }
 
-    /// Asks the next leader to start, once it has the whole log.
-    pub(crate) fn hand_over(&mut self, effects: &mut EffectsOf<H>) {
-        let (last, term) = (self.replica.log.last().index, self.term());
+    /// A leader that gives up accepts commands again, unless it has no vote: then it leaves the election to the voters.
+    #[cold]
+    pub(crate) fn continue_handover(&mut self, effects: &mut EffectsOf<H>) {
+        let (time, term) = ((self.now, self.disks.patience(&self.config)), self.term());
         let State::Leader(leader) = &mut self.state else { return };
-        let Some(transfer) = leader.transfer.as_mut().filter(|transfer| !transfer.is_asked) else { return };
-        let slot = self.replica.history.members().slot(transfer.to);
-        if slot.and_then(|slot| leader.followers.matched.get(slot)) == Some(&last) {
-            transfer.is_asked = true;
-            leader.gave_up_lease = true;
-            effects.send(transfer.to, Message::TimeoutNow { term });
-        }
-    }
-
-    /// The next leader hasn't managed it in time. This one accepts commands again, unless it has no vote: then it leaves the
-    /// election to the voters.
-    pub(crate) fn end_late_transfer(&mut self, effects: &mut EffectsOf<H>) {
-        let now = self.now;
-        let State::Leader(leader) = &mut self.state else { return };
-        let Some(late) = leader.transfer.take_if(|transfer| transfer.until <= now) else { return };
-        if let Some(tag) = late.tag {
-            effects.events.push(Event::Refused { tag, reason: Refusal::Busy });
-        }
-        if !self.replica.history.may_campaign(self.config.id) {
-            self.become_follower(self.term(), None, effects);
+        let Some(transfer) = &mut leader.transfer else { return };
+        match transfer.advance(time, &leader.followers, &self.replica, NodeSet::EMPTY) {
+            None => {}
+            Some(Due::Ask) => {
+                leader.gave_up_lease = true;
+                effects.send(transfer.to, Message::TimeoutNow { term });
+            }
+            Some(Due::GiveUp) => {
+                effects.events.extend(transfer.tag.map(|tag| Event::Refused { tag, reason: Refusal::Busy }));
+                leader.transfer = None;
+                if !self.replica.history.may_campaign(self.config.id) {
+                    self.become_follower(term, None, effects);
+                }
+            }
         }
     }
 

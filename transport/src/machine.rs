@@ -397,6 +397,11 @@ pub trait Machine {
         None
     }
 
+    /// The commit index, which may be ahead of this node's disk. A former leader's driver still answers the commands up to it.
+    fn committed_through(&self) -> LogIndex {
+        LogIndex::ZERO
+    }
+
     /// Whether this node has no vote, for example because it is still joining.
     fn is_learner(&self) -> bool {
         false

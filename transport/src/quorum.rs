@@ -297,7 +297,7 @@ pub struct Situation {
     pub committed_own_term: bool,
     /// The members that answered recently, including the leader.
     pub live: NodeSet,
-    /// The members whose logs are nearly as long as the leader's.
+    /// The members whose logs keep up with those of a quorum.
     pub caught_up: NodeSet,
 }
 

@@ -51,8 +51,10 @@ pub const MAX_INDEX: u64 = 1 << 62;
 pub enum Command<R = Infallible> {
     /// Start an election now, without waiting for the election timeout. Does nothing while a leader may have a lease.
     Campaign,
-    /// Make another voter the leader: the given one, or the one with the longest log. The answer is [`News::Transferred`]. Until then,
-    /// the leader accepts no commands, for one election timeout at most.
+    /// Make another voter the leader: the given one, or the live one with the longest log. The answer is [`News::Transferred`].
+    ///
+    /// The leader accepts no more commands, commits those that it has, and then asks its successor. After an
+    /// election timeout without progress, it refuses with `Refusal::Busy`, and goes on leading.
     Transfer(Option<NodeId>),
     /// Change the members. The answer is [`News::Changed`] or [`News::Refused`].
     /// A leader that steps down and can't learn the outcome refuses with `Refusal::Unknown`.
@@ -128,6 +130,13 @@ pub trait ReplicatedLog<H: ConfigurationHistory>:
     /// Whether this node has given up the leadership because its disk was much slower than those of a quorum,
     /// and the disk hasn't recovered since. Don't transfer the leadership to such a node automatically.
     fn has_slow_disk(&self) -> bool {
+        false
+    }
+
+    /// For a stack that knows the health of its members: whether this leader has found its disk too slow since
+    /// the last call. After the first call, the protocol leaves such a handover to the stack.
+    #[doc(hidden)]
+    fn take_resignation(&mut self) -> bool {
         false
     }
 

@@ -2,12 +2,13 @@
 
 mod runtime;
 
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use synod_transport::ids::NodeId;
+use synod_transport::ids::{LogIndex, NodeId, Term};
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
 use synod_transport::service::Service;
 use synod_transport::store::{LogStore, LogSummary, SnapshotStore};
@@ -19,7 +20,7 @@ use crate::node::queue::lock;
 use crate::node::roster::RosterHistory;
 use crate::options::Options;
 use crate::status::{Member, Status};
-use runtime::{Slot, Threads, block_on, drive};
+use runtime::{Slot, Threads, block_for, block_on, drive};
 
 /// A running replica whose calls block. They behave like those of `synod_replica::Replica`, and both kinds
 /// can be in one cluster. Threads share it by reference, and it ends soon after it is dropped.
@@ -93,12 +94,56 @@ impl<V: Service + Send + 'static> Replica<V> {
         block_on(self.node.promote(id))
     }
 
+    /// Makes a voter a learner, unless that would cost the quorum. A leader hands over first.
+    pub fn demote(&self, id: NodeId) -> Result<(), CallError> {
+        block_on(self.node.demote(id))
+    }
+
     /// Removes a voter or a learner, unless that would cost the quorum. A leader hands over first.
     pub fn remove(&self, id: NodeId) -> Result<(), CallError> {
         block_on(self.node.remove(id))
     }
 
-    /// Asks the leader for the members and their lag.
+    /// Makes the voter `to` the leader, once it has caught up. With `None`, the leader chooses another voter.
+    pub fn transfer(&self, to: Option<NodeId>) -> Result<(), CallError> {
+        block_on(self.node.transfer(to))
+    }
+
+    /// Takes a snapshot of this node's service, and returns the last entry in it. This has no timeout.
+    pub fn snapshot(&self) -> Result<LogIndex, CallError> {
+        block_on(self.node.snapshot())
+    }
+
+    /// Waits until this node leads and its service has every acknowledged write, and returns the term. Fails only
+    /// once the node has ended.
+    pub fn elected(&self) -> Result<Term, CallError> {
+        block_on(self.node.elected())
+    }
+
+    /// Waits until this node doesn't lead in this term, or has ended. Returns false if the timeout passes first.
+    /// A leader that is cut off takes up to two election timeouts to notice.
+    pub fn deposed(&self, term: Term, timeout: Duration) -> bool {
+        block_for(timeout, |cx| self.node.poll_deposed(term, cx))
+    }
+
+    /// Calls `step` whenever this node is [elected](Self::elected), and again after each `pause` while it leads. A
+    /// thread can't be interrupted, so keep each step short. Returns the value with which a step breaks, or `None`
+    /// if the node has ended.
+    pub fn while_leader<T>(&self, pause: Duration, mut step: impl FnMut() -> ControlFlow<T>) -> Option<T> {
+        loop {
+            let term = self.elected().ok()?;
+            loop {
+                if let ControlFlow::Break(output) = step() {
+                    return Some(output);
+                }
+                if self.deposed(term, pause) {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Asks the leader for the members and their progress.
     pub fn members(&self) -> Result<Vec<Member>, CallError> {
         block_on(self.node.members())
     }

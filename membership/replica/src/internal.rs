@@ -2,6 +2,7 @@
 //! them without the handle. They may change in any release.
 #![allow(missing_docs, reason = "no public API")]
 
+pub mod fitness;
 pub mod recovery;
 pub mod steps;
 pub mod stores;

@@ -16,7 +16,9 @@ mod changes;
 mod enrolment;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
+mod handover;
 pub(crate) mod launch;
+mod leadership;
 pub(crate) mod links;
 pub(crate) mod majority;
 pub(crate) mod message;

@@ -2,12 +2,15 @@
 
 mod runtime;
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use synod_node::{Consistency, Handle};
-use synod_transport::ids::NodeId;
+use synod_transport::ids::{LogIndex, NodeId, Term};
 use synod_transport::replication::{Config, ReplicatedLog, RestoreError};
 use synod_transport::service::Service;
 use synod_transport::store::{LogStore, LogSummary, SnapshotStore};
@@ -24,7 +27,10 @@ use runtime::{Tokio, drive, read};
 ///
 /// - **Connect** it: your server passes each request to [`receive`](Self::receive).
 /// - **Use** it with [`propose`](Self::propose) and [`read`](Self::read).
-/// - **Operate** it with [`add`](Self::add), [`promote`](Self::promote), [`remove`](Self::remove),
+/// - **Follow the leadership** with [`while_leader`](Self::while_leader), or [`elected`](Self::elected) and
+///   [`deposed`](Self::deposed).
+/// - **Operate** it with [`add`](Self::add), [`promote`](Self::promote), [`demote`](Self::demote),
+///   [`remove`](Self::remove), [`transfer`](Self::transfer), [`snapshot`](Self::snapshot),
 ///   [`members`](Self::members), [`status`](Self::status) and [`stop`](Self::stop).
 ///
 /// Every call works on every member. It waits for a leader, and retries while that is safe, until
@@ -116,12 +122,61 @@ impl<V: Service + Send + 'static> Replica<V> {
         self.node.promote(id).await
     }
 
+    /// Makes a voter a learner, unless that would cost the quorum. A leader hands over first.
+    pub async fn demote(&self, id: NodeId) -> Result<(), CallError> {
+        self.node.demote(id).await
+    }
+
     /// Removes a voter or a learner, unless that would cost the quorum. A leader hands over first.
     pub async fn remove(&self, id: NodeId) -> Result<(), CallError> {
         self.node.remove(id).await
     }
 
-    /// Asks the leader for the members and their lag.
+    /// Makes the voter `to` the leader, once it has caught up. With `None`, the leader chooses the voter that is
+    /// best prepared. New writes wait while those in flight finish, so none gets an unknown outcome.
+    ///
+    /// Transferring to the current leader does nothing.
+    pub async fn transfer(&self, to: Option<NodeId>) -> Result<(), CallError> {
+        self.node.transfer(to).await
+    }
+
+    /// Takes a snapshot of this node's service, so that its log can be purged, and returns the last entry in it.
+    /// This needs no leader, and has no timeout.
+    pub async fn snapshot(&self) -> Result<LogIndex, CallError> {
+        self.node.snapshot().await
+    }
+
+    /// Waits until this node leads and its service has every acknowledged write, however long that takes.
+    /// Returns the term, which is higher for each later leader. Fails only once the node has ended.
+    pub async fn elected(&self) -> Result<Term, CallError> {
+        self.node.elected().await
+    }
+
+    /// Waits until this node doesn't lead in this term, or has ended. A later election doesn't hide that.
+    ///
+    /// A leader that is cut off takes up to two election timeouts to notice, and a paused one longer. So two nodes
+    /// may both believe that they lead: let other systems refuse requests with an outdated term.
+    pub async fn deposed(&self, term: Term) {
+        poll_fn(|cx| self.node.poll_deposed(term, cx)).await;
+    }
+
+    /// Runs `work` whenever this node is [elected](Self::elected), and drops it when the node is
+    /// [deposed](Self::deposed). Returns the output once the work has ended by itself, or `None` if the node has ended.
+    pub async fn while_leader<F: Future>(&self, mut work: impl FnMut() -> F) -> Option<F::Output> {
+        loop {
+            let term = self.elected().await.ok()?;
+            let mut running = pin!(work());
+            let output = poll_fn(|cx| match self.node.poll_deposed(term, cx) {
+                Poll::Ready(()) => Poll::Ready(None),
+                Poll::Pending => running.as_mut().poll(cx).map(Some),
+            });
+            if let Some(output) = output.await {
+                return Some(output);
+            }
+        }
+    }
+
+    /// Asks the leader for the members and their progress.
     pub async fn members(&self) -> Result<Vec<Member>, CallError> {
         self.node.members().await
     }
@@ -136,8 +191,8 @@ impl<V: Service + Send + 'static> Replica<V> {
         self.node.ended().await
     }
 
-    /// Hands over the leadership, and waits until the stores and the service are dropped. Keep your server
-    /// running until then.
+    /// Hands over the leadership, finishes the writes in flight, and waits until the stores and the service are
+    /// dropped. Keep your server running until then.
     pub async fn stop(&self) {
         self.node.stop().await;
     }

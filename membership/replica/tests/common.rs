@@ -2,6 +2,7 @@
 //! virtual, and a seed repeats a run.
 
 pub(crate) mod disk;
+pub(crate) mod load;
 pub(crate) mod node;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,7 +54,9 @@ pub(crate) fn run<T>(seed: u64, is_blocking: bool, scenario: impl AsyncFnOnce(&m
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(!is_blocking).build();
     let (network, disks, acknowledged, refused) = Default::default();
     let (is_paxos, rng) = (seed % 2 == 1, Rng::new(seed));
-    let mut world = World { is_paxos, is_blocking, rng, network, disks, acknowledged, refused, written: 0 };
+    let (written, tune) = (0, None);
+    let mut world =
+        World { is_paxos, is_blocking, rng, network, disks, acknowledged, refused, written, tune };
     runtime.unwrap().block_on(scenario(&mut world))
 }
 
@@ -78,6 +81,8 @@ pub(crate) struct World {
     /// The numbers whose error has said that nothing was done.
     refused: Vec<u64>,
     pub(crate) written: u64,
+    /// Has the last word on each node's options.
+    pub(crate) tune: Option<fn(&mut Options)>,
 }
 
 impl World {
@@ -92,6 +97,7 @@ impl World {
         } else {
             options.simulation_seed = Some(self.rng.next_u64());
         }
+        self.tune.inspect(|tune| tune(&mut options));
         options
     }
 

@@ -4,6 +4,7 @@
 mod adoption;
 mod common;
 mod compat;
+mod handover;
 mod latency;
 mod log;
 mod opening;

@@ -257,7 +257,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             // While it adopted a log, this node numbered its heartbeats by the time. Answers to those must not confirm a read.
             round: if preparing.source.is_some() { self.now.as_nanos() } else { 0 },
             transfer: None,
-            successor: None,
+            last_choice: None,
             gave_up_lease: false,
             change: None,
         }));

@@ -6,6 +6,7 @@ use synod_transport::ids::{NodeId, Position, Tag};
 use synod_transport::machine::{Event, Refusal};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, Situation};
 use synod_transport::replication::News;
+use synod_transport::replication::replica::{Due, Transfer};
 
 use super::message::Kind;
 use super::state::{ConfigurationOf, EffectsOf, MultiPaxos, State};
@@ -73,7 +74,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         let is_decided = self.replica.latest_configuration().is_none_or(|at| at.index <= self.replica.commit);
         let State::Leading(leader) = &mut self.state else { return };
         if leader.transfer.is_some() {
-            return;
+            return self.continue_handover(effects);
         }
         if next.is_none() && is_decided {
             if let Some((tag, _)) = leader.change.take() {
@@ -99,7 +100,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     }
 }
 
-/// Leadership transfers. The next leader doesn't need the whole log: it adopts what it lacks.
+/// Leadership transfers. A successor that doesn't get the whole log in time is asked anyway, and adopts what it lacks.
 impl<H: ConfigurationHistory> MultiPaxos<H> {
     pub(super) fn on_transfer(&mut self, tag: Tag, to: Option<NodeId>, effects: &mut EffectsOf<H>) {
         let State::Leading(leader) = &self.state else { return self.refuse(tag, effects) };
@@ -116,7 +117,9 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     #[cold]
     pub(super) fn time_disk(&mut self, effects: &mut EffectsOf<H>) {
         let leads = matches!(self.state, State::Leading(_));
-        if !self.disks.time_entry(self.now, self.replica.indexes(), leads, &self.config) {
+        if !self.disks.time_entry(self.now, self.replica.indexes(), leads, &self.config)
+            || !self.replica.resign()
+        {
             return;
         }
         let is_free = matches!(&self.state, State::Leading(leader) if leader.transfer.is_none());
@@ -125,38 +128,40 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         }
     }
 
-    /// The best peer to take over: one that answers, and has a long log. If the last choice didn't take over, another peer is preferred.
-    fn successor(&self, could_lead: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    pub(super) fn successor(&self, could_lead: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let State::Leading(leader) = &self.state else { return None };
-        let peers = self.peers().filter(|(_, id)| could_lead(*id));
         let live = self.live_within(self.config.election_timeout);
-        let rank = |(slot, id): &(usize, NodeId)| {
-            (
-                live.contains(*slot),
-                leader.successor != Some(*id),
-                leader.followers.matched.get(*slot).copied(),
-            )
-        };
-        peers.max_by_key(rank).map(|(_, id)| id)
+        leader.followers.successor((self.config.id, leader.last_choice), live, &self.replica, could_lead)
     }
 
-    /// Asks a node to take over. This one accepts no commands until then, or until it gives up waiting.
     fn hand_over(&mut self, to: NodeId, tag: Option<Tag>, effects: &mut EffectsOf<H>) {
-        let until = self.now.plus(self.config.election_timeout).plus(2 * self.disks.allowance(&self.config));
         let State::Leading(leader) = &mut self.state else { return };
-        (leader.transfer, leader.successor) = (Some((tag, until)), Some(to));
-        leader.gave_up_lease = true;
-        effects.send(to, self.message(Kind::TakeOver, 0, Position::ZERO));
+        leader.transfer = Some(Transfer::new(to, tag, self.now, self.replica.commit));
+        leader.last_choice = Some(to);
+        self.continue_handover(effects);
     }
 
-    /// If the other node hasn't taken over in time, this one goes on, unless it has no vote: then it leaves the election to the voters.
-    pub(super) fn end_late_transfer(&mut self, effects: &mut EffectsOf<H>) {
-        let now = self.now;
+    /// A leader that gives up accepts commands again, unless it has no vote: then it leaves the election to the voters.
+    #[cold]
+    pub(super) fn continue_handover(&mut self, effects: &mut EffectsOf<H>) {
+        let (time, live) =
+            ((self.now, self.disks.patience(&self.config)), self.live_within(self.config.election_timeout));
+        let request = self.message(Kind::TakeOver, 0, Position::ZERO);
         let State::Leading(leader) = &mut self.state else { return };
-        let Some((tag, _)) = leader.transfer.take_if(|(_, until)| *until <= now) else { return };
-        effects.events.extend(tag.map(|tag| Event::Refused { tag, reason: Refusal::Busy }));
-        if !self.replica.history.may_campaign(self.config.id) {
-            self.step_down(None, effects);
+        let Some(transfer) = &mut leader.transfer else { return };
+        match transfer.advance(time, &leader.followers, &self.replica, live) {
+            None => {}
+            Some(Due::Ask) => {
+                leader.gave_up_lease = true;
+                effects.send(transfer.to, request);
+            }
+            Some(Due::GiveUp) => {
+                effects.events.extend(transfer.tag.map(|tag| Event::Refused { tag, reason: Refusal::Busy }));
+                leader.transfer = None;
+                if !self.replica.history.may_campaign(self.config.id) {
+                    self.step_down(None, effects);
+                }
+            }
         }
     }
 }

@@ -118,7 +118,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         if self.config.check_quorum && !is_new && (is_stalled || is_alone) {
             return self.step_down(None, effects);
         }
-        self.end_late_transfer(effects);
+        self.continue_handover(effects);
         self.send_heartbeats(effects);
         self.repeat_lost(effects);
         self.continue_change(effects);
@@ -147,7 +147,11 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     ) -> Result<(), Fatal> {
         let State::Leading(leader) = &mut self.state else { return Ok(()) };
         leader.followers.acknowledged(slot, matched, &self.replica, &self.config)?;
+        let is_transferring = leader.transfer.is_some();
         self.advance_commit(effects);
+        if is_transferring {
+            self.continue_handover(effects);
+        }
         self.replicate_to(slot, effects);
         Ok(())
     }

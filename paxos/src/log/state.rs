@@ -8,7 +8,7 @@ use synod_transport::machine::{Effects, Event, Fatal, Refusal, Role};
 use synod_transport::quorum::{
     ConfigurationHistory, NodeSet, Phase, QuorumSystem, Situation, Static, Verdict,
 };
-use synod_transport::replication::replica::{Followers, Participant, Questions};
+use synod_transport::replication::replica::{Followers, Participant, Questions, Transfer};
 use synod_transport::replication::{
     Arrival, Config, ConfigError, DiskLatency, Failover, LossDetector, News, ReplicatedLog, RestoreError,
     Retransmission, TermLog,
@@ -115,10 +115,9 @@ pub(super) struct Leader {
     pub(super) heartbeat_at: Instant,
     /// The number of the last heartbeat. With check-quorum, it is also the time when it was sent.
     pub(super) round: u64,
-    /// While another node takes over: the request for this, if any, and when to give up waiting.
-    pub(super) transfer: Option<(Option<Tag>, Instant)>,
-    /// The last node that this one asked to take over.
-    pub(super) successor: Option<NodeId>,
+    pub(super) transfer: Option<Transfer>,
+    /// The target of the last transfer.
+    pub(super) last_choice: Option<NodeId>,
     /// Whether another node may have been asked to take over. That node doesn't wait for this leader's lease.
     pub(super) gave_up_lease: bool,
     /// The request for a membership change that isn't decided yet, and the index of its first entry.
@@ -256,7 +255,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             if let Some(change) = led.change.take() {
                 self.replica.hand_over_change(change, self.now, &self.config, effects);
             }
-            if let Some((Some(tag), _)) = led.transfer {
+            if let Some(tag) = led.transfer.and_then(|it| it.tag) {
                 effects.report(Some(tag), News::Transferred);
             }
         }
@@ -285,6 +284,10 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for MultiPaxos<H> {
 
     fn has_slow_disk(&self) -> bool {
         self.disks.is_slow()
+    }
+
+    fn take_resignation(&mut self) -> bool {
+        self.replica.take_resignation()
     }
 
     fn trust_seed(&mut self) {

@@ -78,10 +78,21 @@ impl<H: ConfigurationHistory> Machine for MultiPaxos<H> {
         if self.leader == Some(peer) {
             self.on_leader_down();
         }
+        if let State::Leading(leader) = &mut self.state {
+            if leader.transfer.as_mut().is_some_and(|it| it.peer_down(peer)) {
+                leader.heartbeat_at = self.now;
+            }
+        }
     }
 
     fn resignation(&self) -> Option<Self::Command> {
-        self.replica.next_leader(&self.situation()?).map(|to| Command::Transfer(Some(to)))
+        let (live, members) = (self.situation()?.live, &self.replica.history);
+        let is_live = |id| members.members().slot(id).is_some_and(|slot| live.contains(slot));
+        self.successor(|id| is_live(id) && members.may_campaign(id)).map(|to| Command::Transfer(Some(to)))
+    }
+
+    fn committed_through(&self) -> LogIndex {
+        self.replica.commit
     }
 
     fn is_learner(&self) -> bool {

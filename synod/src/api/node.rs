@@ -171,7 +171,7 @@ impl<V: Service + Send + 'static> Node<V> {
         self.running.group.changes.replace(NodeId::new(old), NodeId::new(new), Removal::Requested).await
     }
 
-    /// Transfers the leadership to the node `to`, or with `None` to the one with the longest log. Does nothing if that node leads already.
+    /// Transfers the leadership to the node `to`, or with `None` to the one that is best prepared. Does nothing if that node leads already.
     ///
     /// # Errors
     /// [`OperationError`].

@@ -48,6 +48,8 @@ pub(crate) struct Common {
     pub(crate) metered: Arc<MeteredLog>,
     /// Raised by a replica whose read meets damage.
     pub(crate) alarm: Arc<Notify>,
+    /// Notified by a leader that wants a successor.
+    pub(crate) resigned: Arc<Notify>,
     pub(crate) clock: Arc<Clock>,
     pub(crate) space: Arc<Space>,
     pub(crate) sources: Arc<Sources>,
@@ -121,10 +123,11 @@ fn drive<L: ReplicatedLog<History> + Send + 'static, M: Runs<L> + Send + 'static
     log.holds_time = environment.is_simulated();
     log.meter = Some(Box::new(LogMeter::of(Arc::clone(metered))));
     snapshots.labels.clone_from(&metered.labels);
-    let stored =
-        Stored::new(group, (&mut log, &mut snapshots), config.keep_entries, Arc::clone(&common.alarm));
+    let signals = [&common.alarm, &common.resigned].map(Arc::clone);
+    let stored = Stored::new(group, (&mut log, &mut snapshots), config.keep_entries, signals);
     let meter = ProtocolMeter::new(Arc::clone(metered), group == DEFAULT_GROUP);
-    let machine = Observed::new(machine, observer, meter, Arc::clone(&stored), Arc::clone(&common.sources));
+    let machine =
+        Observed::new(machine, &config, observer, meter, Arc::clone(&stored), Arc::clone(&common.sources));
     let (view, mut host) = (machine.view.subscribe(), Host::new(machine, log, service.applied()));
     if let Some(trace) = trace {
         host.record_to(Box::new(trace));

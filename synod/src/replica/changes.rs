@@ -2,7 +2,6 @@
 
 mod polling;
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
@@ -147,12 +146,11 @@ impl Changes {
         Steering { replica, seats, ask: Box::new(|nodes, depth| Box::pin(self.reports(nodes, depth))) }
     }
 
-    /// The seats of the default group. The voter with the longest log is the best successor.
+    /// The seats of the default group.
     pub(super) fn seats(&self) -> Seats {
-        let (members, progress) = (self.members(), self.progress());
-        let mut successors = voters(&members);
-        successors.retain(|id| *id != self.id);
-        successors.sort_by_key(|id| Reverse(progress.get(id).copied()));
+        let members = self.members();
+        let connected = voters(&members).into_iter().filter(|id| self.peers.reached(*id).is_some());
+        let successors = connected.map(|id| (id, 0)).collect();
         Seats { nodes: members.iter().map(|(id, _)| (id, id)).collect(), successors }
     }
 
@@ -303,7 +301,7 @@ impl Changes {
                 let _permit = self.permit(leaving, Removal::Automatic).await?;
                 self.own().take(request.based_on, Step::Change(request.change)).await
             }
-            Action::TransferLeadership(to) => self.own().transfer(Some(to)).await,
+            Action::TransferLeadership(_) => self.own().resign().await,
         }
     }
 

@@ -33,6 +33,9 @@ use crate::net::rpc::{
 use crate::storage::record::NodeIdentity;
 use crate::storage::sources::Source;
 
+const SLOW_DISK: &str =
+    "a replica has given up the leadership, because the disk is much slower than those of a quorum";
+
 /// This node's running replica of the default group. The node stops when this and all clones of its handle are dropped.
 pub(crate) struct DefaultReplica {
     pub(crate) handle: Handle<AnyService>,
@@ -176,6 +179,7 @@ impl DefaultReplica {
                 .iter()
                 .map(ToString::to_string)
                 .chain(self.stale_address.borrow().clone())
+                .chain((!health.slow.is_empty()).then(|| SLOW_DISK.to_owned()))
                 .collect(),
             is_unhealthy: own.store.or(own.restart).is_some() || !health.stalled.is_empty() || has_failure,
             id: self.identity.id.get(),
@@ -237,7 +241,11 @@ impl DefaultReplica {
         self.changes.stand_ins(members, id).into_iter().find(|it| members.votes(*it))
     }
 
-    fn describe(&self, caller: u64, name: Option<String>, health: NodeHealth) -> Response {
+    fn describe(&self, caller: u64, name: Option<String>, mut health: NodeHealth) -> Response {
+        // The periodic probes name their caller, and needn't look at every replica.
+        if caller == 0 {
+            health.replaying = self.changes.health.replaying();
+        }
         let names = &self.changes.names;
         names.learn(caller, [(caller, name)].into(), &self.members());
         self.versions.met(&self.members(), caller);
@@ -273,8 +281,27 @@ impl DefaultReplica {
         }))
     }
 
+    /// A running voter can't be removed beside a dead one. A node that only restarts is still live for the protocol.
+    pub(crate) fn require_removable(&self, id: u64) -> Result<(), Response> {
+        let (view, id) = (self.changes.replica.view.borrow(), NodeId::new(id));
+        let (members, now) = (&view.members.1, view.standing.situation.filter(|it| it.committed_own_term));
+        let is_dead = |id: NodeId| {
+            let is_live = now.zip(members.ids().slot(id)).is_none_or(|(now, slot)| now.live.contains(slot));
+            !is_live && self.changes.peers.reached(id).is_none()
+        };
+        match members.iter().map(|(id, _)| id).find(|it| members.votes(*it) && is_dead(*it)) {
+            Some(dead) if members.votes(id) && !is_dead(id) => Err(Response::Refused(dead_voter(dead))),
+            _ => Ok(()),
+        }
+    }
+
     async fn administer(&self, request: Request) -> Response {
         let (changes, done) = (&self.changes, |()| Response::Done(Bytes::new()));
+        if let Request::Remove { id } | Request::ForceRemove { id, successor: None } = request {
+            if let Err(refusal) = self.require_removable(id) {
+                return refusal;
+            }
+        }
         let result = match request {
             Request::Join { address, .. } if address.ip().is_unspecified() => {
                 return Response::Refused(format!("others can't connect to {address}"));
@@ -307,9 +334,7 @@ impl DefaultReplica {
         result.unwrap_or_else(|error| match error {
             OperationError::NotLeader { leader } => self.redirect(leader),
             // The protocol advises to demote that voter, which no client can ask for.
-            OperationError::Refused(ChangeError::DeadVoterStays(id)) => Response::NotDone(format!(
-                "node {id} does not answer; start that voter, or remove it first with `members remove {id}`"
-            )),
+            OperationError::Refused(ChangeError::DeadVoterStays(id)) => Response::NotDone(dead_voter(id)),
             OperationError::Removed(_) => Response::Removed(error.to_string()),
             error if error.is_temporary() || error == OperationError::Stopped => {
                 Response::NotDone(error.to_string())
@@ -317,6 +342,10 @@ impl DefaultReplica {
             error => Response::Refused(error.to_string()),
         })
     }
+}
+
+fn dead_voter(id: NodeId) -> String {
+    format!("node {id} does not answer; start that voter, or remove it first with `members remove {id}`")
 }
 
 impl Serve for DefaultReplica {

@@ -1,7 +1,7 @@
 //! Computes the [health](NodeHealth) of this node's replicas. The [upkeep](super::upkeep) and the services report the facts here, and every
 //! decision about a node reads the result, on other nodes through [`reports`](super::reports).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -17,6 +17,9 @@ use crate::storage::meter::MeteredLog;
 
 /// A sync is overdue after this many election timeouts, but never sooner than that time.
 const OVERDUE: (u32, Duration) = (3, Duration::from_secs(2));
+
+/// Returns the group and the status of some replicas.
+pub(super) type Statuses = Arc<dyn Fn() -> Vec<(u64, Status)> + Send + Sync>;
 
 pub(crate) struct LocalHealth {
     pub(super) overdue_after: Duration,
@@ -36,6 +39,7 @@ pub(crate) struct LocalHealth {
 struct Facts {
     reported: NodeHealth,
     logs: Vec<Arc<MeteredLog>>,
+    replicas: Vec<Statuses>,
     /// Since when a checkup has been waiting.
     checking: Option<Instant>,
     tls_flaw: Option<String>,
@@ -64,6 +68,18 @@ impl LocalHealth {
         health.stalled.extend(is_stalled.then_some(DEFAULT_GROUP));
         health.slow.extend(is_slow.then_some(DEFAULT_GROUP));
         health
+    }
+
+    /// See [`NodeHealth::replaying`]. This looks at every replica. One without a leader can't know what it lacks.
+    pub(super) fn replaying(&self) -> BTreeMap<u64, u64> {
+        let sets = self.lock().replicas.clone();
+        let replicas = sets.iter().flat_map(|statuses| statuses());
+        let behind = replicas.filter(|(_, it)| it.applied_index < it.commit_index || it.leader.is_none());
+        behind.map(|(group, it)| (group, it.applied_index.get())).collect()
+    }
+
+    pub(super) fn watch_replicas(&self, statuses: Statuses) {
+        self.lock().replicas.push(statuses);
     }
 
     /// Like [`get`](Self::get), but the node must show durable progress, because an idle disk may have been hanging for hours.

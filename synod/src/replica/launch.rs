@@ -309,6 +309,7 @@ impl BoundNode {
             workers: None,
             metered: MeteredLog::new(metrics::labels(identity), directory),
             alarm: Arc::default(),
+            resigned: Arc::default(),
             space: Arc::default(),
             clock: Clock::new(self.environment.clone()),
             sources,

@@ -11,8 +11,7 @@ use synod_node::{CommandError, Control};
 use synod_replica::internal::view::{Occasion, Standing, Tracker, View};
 use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::machine::{Effects, Event, Fatal, Input, Machine, Message as _};
-use synod_transport::replication::replica::next_leader;
-use synod_transport::replication::{Command, News, ReplicatedLog};
+use synod_transport::replication::{Command, Config, News, ReplicatedLog};
 use synod_transport::store::HardState;
 use synod_transport::time::Instant;
 use synod_transport::trace::Value;
@@ -94,6 +93,7 @@ pub(super) struct Observed<L, M> {
 impl<L: ReplicatedLog<History>, M: Runs<L>> Observed<L, M> {
     pub(super) fn new(
         mut machine: M,
+        config: &Config,
         observer: Box<dyn Observer>,
         meter: ProtocolMeter,
         stored: Arc<Stored>,
@@ -103,14 +103,14 @@ impl<L: ReplicatedLog<History>, M: Runs<L>> Observed<L, M> {
         let mut this = Self {
             machine,
             view,
-            tracker: Tracker::default(),
+            tracker: Tracker::new(config.election_timeout),
             observer,
             meter,
             stored,
             sources,
             protocol: PhantomData,
         };
-        this.show(Trigger::Start, true);
+        this.show(Instant::ZERO, Trigger::Start, true);
         this
     }
 
@@ -123,10 +123,13 @@ impl<L: ReplicatedLog<History>, M: Runs<L>> Observed<L, M> {
         }
     }
 
-    fn show(&mut self, trigger: Trigger, has_news: bool) {
+    fn show(&mut self, now: Instant, trigger: Trigger, has_news: bool) {
         let (protocol, is_asleep) = self.machine.protocol();
+        if protocol.take_resignation() {
+            self.stored.ask_for_successor();
+        }
         let (history, commit) = (protocol.history(), protocol.commit());
-        let occasion = Occasion { is_timer: matches!(trigger, Trigger::Timer(_)), is_asleep, has_news };
+        let occasion = Occasion { now, is_timer: matches!(trigger, Trigger::Timer(_)), is_asleep, has_news };
         let has_new_members = self.tracker.observe(protocol, history.latest(), occasion, |update| {
             self.view.send_if_modified(update);
         });
@@ -168,17 +171,14 @@ impl<L: ReplicatedLog<History>, M: Runs<L>> Machine for Observed<L, M> {
         self.machine.peer_down(now, peer);
     }
 
-    /// Until it is known which voters are stalled too, leadership rotates in the order of the ids.
+    /// The upkeep chooses the successor, because it can ask for the health of the others.
     fn resignation(&self) -> Option<Command<Request>> {
-        let view = self.view.borrow();
-        let candidates = match self.stored.successors() {
-            // These have just answered, so it doesn't matter whether the protocol has heard from them.
-            Some(healthy) => {
-                view.other_voters(|now| now.caught_up).into_iter().filter(|id| healthy.contains(id)).collect()
-            }
-            None => view.caught_up(),
-        };
-        next_leader(self.id(), candidates).map(|id| Command::Transfer(Some(id)))
+        self.stored.ask_for_successor();
+        None
+    }
+
+    fn committed_through(&self) -> LogIndex {
+        self.machine.committed_through()
     }
 
     /// A custom protocol may not implement this.
@@ -205,10 +205,12 @@ impl<L: ReplicatedLog<History>, M: Runs<L>> Machine for Observed<L, M> {
             self.machine.protocol().0.set_keep_entries(self.stored.entries_behind(snapshot));
         }
         let before = effects.events.len();
+        self.tracker.note_input(&input);
         self.machine.step(now, input, effects)?;
         let events = effects.events.get(before..).unwrap_or_default();
         self.meter.observe(now, events, self.machine.protocol().0.commit());
         self.show(
+            now,
             trigger,
             events.iter().any(|it| matches!(it, Event::News { news: News::Members { .. }, .. })),
         );

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::BoxFuture;
 use synod_membership::configuration::{Change, ChangeError, Configuration, Request};
 use synod_node::CommandError;
+use synod_replica::internal::fitness::{Ability, Fitness};
 use synod_replica::internal::steps::{Goal, Step, voters, voters_after};
 use synod_replica::internal::view::Plan;
 use synod_transport::ids::{NodeId, Position};
@@ -14,14 +15,14 @@ use synod_transport::replication::{Command, News};
 use super::reports::{Depth, Reports, Shortfall};
 use super::upkeep::compaction::LocalReplica;
 use crate::base::error::OperationError;
-use crate::base::message::health::{Cause, DEFAULT_GROUP};
+use crate::base::message::health::{Cause, DEFAULT_GROUP, Health};
 
 /// Where the members of a group are. Only in the default group is a member's id that of its node.
 #[derive(Default)]
 pub(crate) struct Seats {
     pub(crate) nodes: BTreeMap<NodeId, NodeId>,
-    /// The members on other nodes that may lead next, best first.
-    pub(crate) successors: Vec<NodeId>,
+    /// The members on other nodes that may lead next, each with its place in our preferences. Zero is best.
+    pub(crate) successors: BTreeMap<NodeId, usize>,
 }
 
 /// Asks nodes for their health.
@@ -78,21 +79,24 @@ impl Steering<'_> {
         }
     }
 
-    /// Hands over to the best successor. Without one, the protocol takes the voter with the longest log.
+    /// Hands over to the best successor. Without one, the protocol takes any voter.
     pub(crate) async fn resign(&self) -> Result<(), OperationError> {
-        let candidates = if self.replica.leads() { self.seats.successors.as_slice() } else { &[] };
-        let reports = (self.ask)(self.seats.nodes_of(candidates), Depth::Quick).await;
-        self.transfer(self.successor(&reports, true)).await
+        let nodes = self.successor_nodes().filter(|_| self.replica.leads()).collect();
+        let reports = (self.ask)(nodes, Depth::Quick).await;
+        self.transfer(self.successor(&reports, Fitness::of(Ability::Nothing))).await
     }
 
-    /// The first successor that has caught up and can lead. A leader that `is_leaving` otherwise takes one that can at least apply commands.
-    pub(crate) fn successor(&self, reports: &Reports, is_leaving: bool) -> Option<NodeId> {
-        let caught_up = self.replica.view.borrow().caught_up();
-        let health =
-            |id: &NodeId| Some((*id, reports.of(*self.seats.nodes.get(id)?, self.replica.stored.group)?));
-        let ready = self.seats.successors.iter().filter(|id| caught_up.contains(id)).filter_map(health);
-        let fit = ready.filter(|(_, it)| it.can_lead() || is_leaving && it.apply.is_none());
-        fit.min_by_key(|(_, it)| (!it.can_lead(), it.is_slow)).map(|(id, _)| id)
+    pub(super) fn successor_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.seats.successors.keys().filter_map(|id| self.seats.nodes.get(id).copied())
+    }
+
+    /// The best successor, if it would lead better than `own`.
+    pub(super) fn successor(&self, reports: &Reports, own: Fitness) -> Option<NodeId> {
+        let members = self.seats.successors.iter().filter_map(|(id, preference)| {
+            let health = reports.of(*self.seats.nodes.get(id)?, self.replica.stored.group);
+            Some((*id, health.map_or(Fitness::of(Ability::Unknown), Health::fitness), *preference))
+        });
+        self.replica.view.borrow().successor(own, members)
     }
 
     /// Whether the nodes that have reported could take writes by themselves.

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use synod_transport::ids::NodeId;
 use synod_transport::store::SnapshotMeta;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -29,8 +28,9 @@ pub(crate) struct Stored {
     pub(super) log: Integrity,
     pub(super) snapshot: Integrity,
     pub(super) reports: Arc<Reports>,
-    /// While the replica is stalled: the voters that aren't. `None` until they were asked.
-    successors: Mutex<Option<Vec<NodeId>>>,
+    /// Set by a leader that is stalled or has a slow disk, until the upkeep has seen that.
+    pub(super) wants_successor: AtomicBool,
+    pub(super) resigned: Arc<Notify>,
     /// When it has last asked for a comparison before the regular one.
     compared_early: Mutex<Option<Instant>>,
     /// While the node can't store: whether the replica still led after the latest attempt to hand over.
@@ -45,14 +45,14 @@ impl Stored {
         group: u64,
         (log, snapshots): (&mut Log, &mut Snapshots),
         keep_entries: u64,
-        alarm: Arc<Notify>,
+        [alarm, resigned]: [Arc<Notify>; 2],
     ) -> Arc<Self> {
         let reports = Arc::new(Reports { alarm, unreadable: 0.into() });
         let [log, snapshot] = [&mut log.integrity, &mut snapshots.integrity].map(|integrity| {
             integrity.reports = Some(Arc::clone(&reports));
             integrity.clone()
         });
-        let ((purge_through, purged, reason, schedule, successors, compared_early), latest) =
+        let ((purge_through, purged, reason, schedule, wants_successor, compared_early), latest) =
             (Default::default(), Arc::clone(&snapshots.latest));
         Arc::new(Self {
             group,
@@ -64,7 +64,8 @@ impl Stored {
             log,
             snapshot,
             reports,
-            successors,
+            wants_successor,
+            resigned,
             compared_early,
             has_no_successor: false.into(),
             reason,
@@ -81,12 +82,11 @@ impl Stored {
         self.latest.index.load(Relaxed)
     }
 
-    pub(crate) fn successors(&self) -> Option<Vec<NodeId>> {
-        self.successors.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    pub(crate) fn set_successors(&self, voters: Option<Vec<NodeId>>) {
-        *self.successors.lock().unwrap_or_else(PoisonError::into_inner) = voters;
+    /// Asks the upkeep to [hand over](super::upkeep::handover) this replica's leadership.
+    pub(super) fn ask_for_successor(&self) {
+        if !self.wants_successor.swap(true, Relaxed) {
+            self.resigned.notify_one();
+        }
     }
 
     /// Whether the last early comparison was at least this long ago.

@@ -56,6 +56,8 @@ pub(crate) struct ReplicaSet {
     pub(crate) seats: Box<dyn Fn(u64) -> Seats + Send + Sync>,
     /// Raised by whoever finds damage.
     pub(crate) alarm: Arc<Notify>,
+    /// Notified by a leader that wants a successor.
+    pub(crate) resigned: Arc<Notify>,
 }
 
 impl DiskUpkeep {
@@ -76,11 +78,9 @@ impl DiskUpkeep {
         let alarm = Arc::clone(&replica.stored.reports.alarm);
         let (shared, only) = (self.monitor.identity.clone(), replica.clone());
         let replicas = Box::new(move || vec![only.clone()]);
-        let group = Arc::clone(&self.group);
-        self.protect(
-            lifecycle,
-            ReplicaSet { shared, replicas, seats: Box::new(move |_| group.changes.seats()), alarm },
-        );
+        let (group, resigned) = (Arc::clone(&self.group), Arc::clone(&replica.stored.resigned));
+        let seats = Box::new(move |_| group.changes.seats());
+        self.protect(lifecycle, ReplicaSet { shared, replicas, seats, alarm, resigned });
         lifecycle.spawn(async move {
             let find = |_| Some(replica.clone());
             tokio::join!(
@@ -99,6 +99,11 @@ impl DiskUpkeep {
     pub(crate) fn protect(self: &Arc<Self>, lifecycle: &Lifecycle, set: ReplicaSet) {
         let set = Arc::new(set);
         self.protected().push(Arc::downgrade(&set));
+        let watched = Arc::downgrade(&set);
+        self.group.changes.health.watch_replicas(Arc::new(move || {
+            let replicas = watched.upgrade().into_iter().flat_map(|set| (set.replicas)());
+            replicas.map(|it| (it.stored.group, it.handle.status())).collect()
+        }));
         // A scrub step uses the stores, so the node must wait for it before releasing the data directory.
         lifecycle.spawn_graceful(damage::scrub(
             Arc::clone(self),
@@ -106,7 +111,7 @@ impl DiskUpkeep {
             lifecycle.shutdown.clone(),
         ));
         let (upkeep, leaving) = (Arc::clone(self), Arc::clone(&set));
-        lifecycle.spawn_handover(async move { handover::hand_over(&upkeep, &leaving, None).await });
+        lifecycle.spawn_handover(async move { handover::before_stop(&upkeep, &leaving).await });
         let (upkeep, freed) = (Arc::clone(self), self.freed.subscribe());
         lifecycle.spawn(async move {
             tokio::join!(

@@ -132,14 +132,14 @@ impl Admin {
     /// until you call [`Groups::undrain`](crate::groups::Groups::undrain).
     ///
     /// # Errors
-    /// [`AdminError::Refused`] names the [groups](crate::groups) that would lose their quorum or their last good copy. For other errors, see
-    /// `AdminError`.
+    /// [`AdminError::Refused`] names the [groups](crate::groups) that would lose their quorum or their last good copy, or a dead
+    /// voter that must go first. For other errors, see `AdminError`.
     pub async fn remove(&self, id: u64) -> Result<(), AdminError> {
         let forced = Request::ForceRemove { id, successor: None };
         self.until_done(&if self.is_forced { forced } else { Request::Remove { id } }).await.map(drop)
     }
 
-    /// Transfers leadership to the node `to`. With `None`, the node with the longest log takes over.
+    /// Transfers leadership to the node `to`. With `None`, the voter that is best prepared takes over.
     ///
     /// # Errors
     /// [`AdminError`].

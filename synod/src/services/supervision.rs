@@ -1,5 +1,5 @@
-//! Looks after replicas of any group that need the help of the others: to compare their state, to replace a wrong one, or to hand over while they are
-//! stalled. A replica has a task for that only while it [needs one](needs_attention).
+//! Looks after replicas of any group that need the help of the others: to compare their state, to replace a wrong one, or to get a
+//! verdict. A replica has a task for that only while it [needs one](needs_attention).
 
 mod comparison;
 mod rebuild;
@@ -102,9 +102,7 @@ impl Supervisor {
                 () = stopped => {}
                 () = this.tend_state() => {}
                 never = this.ask_for_verdicts() => match never {},
-                never = this.find_successors() => match never {},
             }
-            this.replica.stored.set_successors(None);
         })
     }
 }
@@ -133,21 +131,6 @@ impl Supervised {
                 let leader = self.replica.handle.status().leader;
                 self.siblings.ask(Vec::from_iter(leader), ReplicaRequest::Accept { index }).await;
             }
-        }
-    }
-
-    /// Tells the protocol which voters can take over from this stalled replica. Without that, stalled replicas would pass the leadership around.
-    async fn find_successors(&self) -> Infallible {
-        let mut is_known = false;
-        loop {
-            let status = self.replica.handle.status();
-            if status.stalled.is_none() {
-                self.replica.stored.set_successors(None);
-                is_known = false;
-            } else if !std::mem::replace(&mut is_known, true) || status.leader == Some(status.id) {
-                self.replica.stored.set_successors(Some(self.siblings.successors().await));
-            }
-            sleep(self.tick()).await;
         }
     }
 

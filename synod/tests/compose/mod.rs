@@ -7,6 +7,7 @@ mod divergence;
 mod failover;
 mod firewall;
 mod groups;
+mod handover;
 mod latency;
 mod lifecycle;
 mod parts;

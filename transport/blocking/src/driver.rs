@@ -135,6 +135,7 @@ impl<M: Machine + 'static, S: LogStore, N: Transport + Inbound, V: Service> Driv
             self.shared.publish(&self.status);
             self.callers.answer(&self.service, self.host.applied());
             self.commands.answer();
+            self.snapshots.answer();
             if !is_busy {
                 let due = if self.host.has_room() { self.wake_at() } else { Instant::MAX };
                 self.shared.signal.wait(due.since(self.now()).min(LONGEST_SLEEP));
@@ -230,6 +231,7 @@ impl<M: Machine + 'static, S: LogStore, N: Transport + Inbound, V: Service> Driv
                     self.callers.add_read(self.last_tag, deadline, read);
                     self.host.read(self.now(), self.last_tag)?;
                 }
+                Request::Snapshot(reply) => self.snapshots.callers.push(reply),
             }
         }
         Ok(true)
@@ -261,7 +263,7 @@ impl<M: Machine + 'static, S: LogStore, N: Transport + Inbound, V: Service> Driv
             if let Event::Role { role, term, leader } = event {
                 (self.status.role, self.status.term, self.status.leader) = (role, term, leader);
             }
-            self.callers.handle(&event, self.host.apply_through());
+            self.callers.handle(&event, self.host.machine().committed_through(), self.host.apply_through());
             self.commands.handle(event);
         }
     }

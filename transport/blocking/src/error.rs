@@ -40,6 +40,9 @@ pub enum CallError {
     /// The protocol has no proposals or no linearizable reads, or can't carry out this command.
     #[error("the protocol does not support this request")]
     Unsupported,
+    /// The service or the snapshot store has failed to take a snapshot. The node goes on.
+    #[error("no snapshot was taken: {0}")]
+    Snapshot(#[source] StoreError),
     /// The node has ended with this error.
     #[error("the node has failed: {0}")]
     Failed(#[source] NodeError),

@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_transport::ids::NodeId;
+use synod_transport::ids::{LogIndex, NodeId};
 use synod_transport::machine::Machine;
 use synod_transport::net::{Inbound, Transport};
 use synod_transport::service::Service;
@@ -24,7 +24,7 @@ use crate::sync::{lock, wait_while};
 
 /// A running node. Threads share it by reference. Dropping it stops the node, like [`Node::stop`].
 ///
-/// - **Tell** [`propose`](Self::propose), [`stop`](Self::stop).
+/// - **Tell** [`propose`](Self::propose), [`snapshot`](Self::snapshot), [`stop`](Self::stop).
 /// - **Ask** [`read`](Self::read), [`status`](Self::status), [`wait_for`](Self::wait_for), [`wait_for_leader`](Self::wait_for_leader).
 pub struct Node<V> {
     shared: Arc<Shared<V>>,
@@ -94,6 +94,16 @@ impl<V: Service + Send + 'static> Node<V> {
                 self.wait_for(|_| false, deadline.left()).and(Err(CallError::Timeout))
             }
         }
+    }
+
+    /// Takes a snapshot unless the latest one has all applied entries, and returns the last entry in it.
+    ///
+    /// # Errors
+    /// [`CallError::Snapshot`] if that fails, and [`CallError::Unsupported`] without a snapshot store.
+    pub fn snapshot(&self, timeout: Duration) -> Result<LogIndex, CallError> {
+        let (reply, replied) = sync_channel(1);
+        self.submit(Request::Snapshot(reply), timeout)?;
+        replied.recv_timeout(timeout).unwrap_or(Err(CallError::Timeout))
     }
 
     /// The node's role, its leader and its progress. After a failure, this is the last status before it.

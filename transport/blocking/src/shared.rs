@@ -7,17 +7,20 @@ use std::task::Wake;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use synod_transport::ids::LogIndex;
 
 use crate::error::{CallError, NodeError};
 use crate::status::Status;
 use crate::sync::{lock, wait_while};
 
 pub(crate) type Reply = SyncSender<Result<Bytes, CallError>>;
+pub(crate) type SnapshotReply = SyncSender<Result<LogIndex, CallError>>;
 pub(crate) type Read<V> = Box<dyn FnOnce(Result<&V, CallError>) + Send>;
 
 pub(crate) enum Request<V> {
     Propose(Bytes, Reply),
     Read(Read<V>),
+    Snapshot(SnapshotReply),
 }
 
 /// When a caller stops waiting. `None` is too far away to be represented.
@@ -79,6 +82,7 @@ impl<V> Shared<V> {
             match request {
                 Request::Propose(_, reply) => answer(&reply, Err(error)),
                 Request::Read(read) => read(Err(error)),
+                Request::Snapshot(reply) => answer(&reply, Err(error)),
             }
         }
     }

@@ -440,6 +440,10 @@ impl<L: ReplicatedLog<H>, H: ConfigurationHistory> Machine for Quiescent<L, H> {
         self.protocol.resignation()
     }
 
+    fn committed_through(&self) -> LogIndex {
+        self.protocol.commit()
+    }
+
     fn is_learner(&self) -> bool {
         self.protocol.is_learner()
     }

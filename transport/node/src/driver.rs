@@ -27,7 +27,7 @@ use core::task::{Context, Poll};
 use core::time::Duration;
 
 use bytes::Bytes;
-use synod_transport::host::internal::{Mismatch, accepts_copy, check_stores, unsaved};
+use synod_transport::host::internal::{Mismatch, accepts_copy, check_stores, last_applied, unsaved};
 use synod_transport::host::{Host, HostError};
 use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term};
 use synod_transport::log::Entry;
@@ -48,7 +48,7 @@ use crate::stall::{Stall, Watchdog};
 use crate::stamps::Stamps;
 use crate::status::Counters;
 use crate::timer::Timer;
-use crate::transfers::{Transfers, last_applied};
+use crate::transfers::Transfers;
 use crate::turn::Turn;
 use crate::waiting::{Proposals, Reads};
 use crate::workers::Workers;
@@ -476,7 +476,13 @@ where
         cx: &mut Context<'_>,
         timer: &mut Timer,
     ) -> Result<bool, HostError> {
+        if self.proposals.check_patience(now) {
+            return Ok(true);
+        }
         if !self.host.has_room() {
+            if timer.poll(cx, now, self.proposals.wake_at()).is_ready() {
+                cx.waker().wake_by_ref();
+            }
             return Ok(false);
         }
         let due = self.host.wake_at().min(self.snapshots.wake_at()).max(self.last_wake.plus(SHORTEST_SLEEP));
@@ -489,7 +495,8 @@ where
             self.shrink_to_fit();
         }
         // If the timer has fired since we read the clock, the task runs again and handles it.
-        if timer.poll(cx, now, due.min(self.shrink_at).min(self.service_wakes_at())).is_ready() {
+        let others = self.shrink_at.min(self.service_wakes_at()).min(self.proposals.wake_at());
+        if timer.poll(cx, now, due.min(others)).is_ready() {
             cx.waker().wake_by_ref();
         }
         Ok(false)
@@ -530,7 +537,10 @@ where
                 Event::Role { role, term, leader } => {
                     self.role = (role, term, leader);
                     self.stamps.role_changed();
-                    self.proposals.keep_only((role == Role::Leader).then_some(term));
+                    let stall =
+                        self.stall.as_deref().and_then(Stall::failure).or(self.watchdog.verdict.as_ref());
+                    let committed = stall.map_or(self.host.machine().committed_through(), |_| LogIndex::ZERO);
+                    self.proposals.keep_only((role == Role::Leader).then_some(term), committed);
                     self.reads.leader_changed(self.host.apply_through());
                 }
             }
@@ -563,7 +573,7 @@ where
         self.requests.close();
         self.handle_events();
         self.proposals.end_step();
-        self.proposals.keep_only(None);
+        self.proposals.keep_only(None, LogIndex::ZERO);
         self.reads.fail_all(&ReadError::Stopped);
         self.commands.stop();
         self.requests.proposals.answer(&mut self.proposals.answers);

@@ -377,16 +377,6 @@ fn describe<M: Machine>(host: &Host<M, impl LogStore>, part: &Part) -> Option<Ch
     Some(Chunk { snapshot, offset: part.offset })
 }
 
-/// The position of the last entry that the service has applied before the start.
-pub(crate) fn last_applied<M: Machine, S: LogStore>(host: &Host<M, S>) -> Position {
-    let (index, base) = (host.applied(), host.store().summary().base);
-    let mut entries = Vec::new();
-    if index > base.index && host.store().read(index, index, usize::MAX, &mut entries).is_ok() {
-        return entries.first().map_or(base, |entry| entry.position);
-    }
-    Position { index, ..base }
-}
-
 /// Checks that the log still has the next entry for the service.
 pub(crate) fn check_log<M: Machine, S: LogStore>(
     host: &Host<M, S>,

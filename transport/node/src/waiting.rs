@@ -1,5 +1,6 @@
 //! Callers that wait for an answer: proposals until their entry is applied, reads until they are confirmed.
 
+use core::time::Duration;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
@@ -10,6 +11,10 @@ use synod_transport::time::Instant;
 use crate::error::{ProposeError, ReadError};
 use crate::queue::{Outcome, Ticket};
 use crate::request::{Consistency, ReadFn};
+
+/// How long a former leader waits for its disk or its service to get any further with its committed proposals.
+/// By then, callers that can repeat a command are better off with the next leader.
+const PATIENCE: Duration = Duration::from_secs(2);
 
 /// A proposal that has a position in the log.
 struct Accepted {
@@ -28,6 +33,8 @@ pub(crate) struct Proposals {
     accepted: VecDeque<Accepted>,
     /// Invariant: the cost of all accepted proposals.
     bytes: usize,
+    /// While proposals of an earlier term wait: how many are in flight, and until when that may stay so.
+    overdue: Option<(usize, Instant)>,
     /// Answers that the driver has yet to deliver.
     pub(crate) answers: Vec<(Ticket, Outcome)>,
 }
@@ -95,10 +102,28 @@ impl Proposals {
         }
     }
 
-    /// Answers `Unknown` to all proposals except those of `term`, in which this node leads. Other leaders decide whether proposals of other terms
-    /// survive, and this node may never learn the result.
-    pub(crate) fn keep_only(&mut self, term: Option<Term>) {
-        self.answer_unknown(|accepted| Some(accepted.position.term) != term);
+    /// Answers `Unknown` to all proposals except the `committed` ones, and those of `term`, in which this node leads.
+    /// Other leaders decide whether the rest survives, and this node may never learn the result.
+    pub(crate) fn keep_only(&mut self, term: Option<Term>, committed: LogIndex) {
+        self.answer_unknown(|it| Some(it.position.term) != term && it.position.index > committed);
+        // No count is equal to this, so the next check starts the timer.
+        self.overdue = (term.is_none() && self.in_flight() > 0).then_some((0, Instant::ZERO));
+    }
+
+    /// Gives up on the proposals of a former leader that has stopped applying them. Returns whether it has.
+    pub(crate) fn check_patience(&mut self, now: Instant) -> bool {
+        let Some((count, until)) = self.overdue else { return false };
+        if count != self.in_flight() {
+            self.overdue = Some((self.in_flight(), now.plus(PATIENCE)));
+        } else if until <= now {
+            self.keep_only(None, LogIndex::ZERO);
+            return true;
+        }
+        false
+    }
+
+    pub(crate) fn wake_at(&self) -> Instant {
+        self.overdue.map_or(Instant::MAX, |(_, until)| until)
     }
 
     pub(crate) fn shrink_to_fit(&mut self) {

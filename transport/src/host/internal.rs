@@ -10,6 +10,16 @@ use crate::service::AwaitedVerdict;
 use crate::store::{LogStore, LogSummary, SnapshotMeta};
 use crate::time::Instant;
 
+/// The position of the last entry that the host has handed out, or that the service had before the start.
+pub fn last_applied<M: Machine, S: LogStore>(host: &Host<M, S>) -> Position {
+    let (index, base) = (host.applied(), host.store().summary().base);
+    let mut entries = Vec::new();
+    if index > base.index && host.store().read(index, index, usize::MAX, &mut entries).is_ok() {
+        return entries.first().map_or(base, |entry| entry.position);
+    }
+    Position { index, ..base }
+}
+
 /// Why a node's log, snapshot and state don't belong together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mismatch {

@@ -82,6 +82,11 @@ impl DiskLatency {
         longest.min(config.election_timeout.saturating_mul(MOST_TIMEOUTS))
     }
 
+    /// How long a handover may go without progress. The successor's election takes two syncs.
+    pub fn patience(&self, config: &Config) -> Duration {
+        config.election_timeout.saturating_add(self.allowance(config).saturating_mul(2))
+    }
+
     /// A leader calls this at every heartbeat, with the end of its log, and how far that is committed and durable. Returns whether it
     /// must step down, because one sync takes too long.
     pub fn is_stalled(

@@ -7,6 +7,7 @@
 //! This module is public only for `synod-raft` and `synod-paxos`, and may change in any release.
 
 mod followers;
+mod handover;
 mod log;
 mod members;
 mod questions;
@@ -14,8 +15,9 @@ mod rounds;
 mod snapshots;
 
 pub use followers::{Followers, Part};
+pub use handover::{Candidate, Due, Transfer, successor};
 pub use log::{Merged, Replica};
-pub use members::{Participant, next_leader};
+pub use members::Participant;
 pub use questions::Questions;
 pub use rounds::may_start_round;
 pub use snapshots::{Received, check_term};

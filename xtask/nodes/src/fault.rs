@@ -135,7 +135,7 @@ synod_plant::faults! {
 
     /// A leader with a full disk stays the leader.
     LeadWhenFull = "lead-when-full" breaks "a quorum with room takes writes"
-        edit("replica::upkeep::handover::while_unable", "hand_over(upkeep, set, cause).await", "()");
+        edit("replica::upkeep::handover::while_unable", "cause.is_some() || has_resigned", "has_resigned");
 
     /// Takes part without asking whether its data directory is a copy.
     NoIntroduction = "no-introduction" breaks "a copy is refused"

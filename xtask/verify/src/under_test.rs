@@ -93,6 +93,10 @@ where
         on_either!(self, machine => machine.resignation())
     }
 
+    fn committed_through(&self) -> LogIndex {
+        on_either!(self, machine => machine.committed_through())
+    }
+
     fn is_learner(&self) -> bool {
         on_either!(self, machine => machine.is_learner())
     }

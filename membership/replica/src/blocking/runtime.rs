@@ -8,6 +8,7 @@ use std::{io, thread};
 
 use bytes::Bytes;
 use synod_blocking::{CallError as DriverError, Control, Node};
+use synod_transport::ids::LogIndex;
 use synod_transport::machine::Machine;
 use synod_transport::replication::{Command, ReplicatedLog};
 use synod_transport::service::Service;
@@ -58,6 +59,16 @@ pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
             Poll::Pending => thread::park(),
         }
     }
+}
+
+/// Returns false if the timeout passes before `poll` is ready.
+pub(super) fn block_for(timeout: Duration, poll: impl Fn(&Context<'_>) -> Poll<()>) -> bool {
+    let (begun, waker) = (Instant::now(), unparker());
+    while poll(&Context::from_waker(&waker)).is_pending() {
+        let Some(left) = timeout.checked_sub(begun.elapsed()) else { return false };
+        thread::park_timeout(left);
+    }
+    true
 }
 
 impl<S> Threads<S> {
@@ -122,6 +133,10 @@ impl<L: ReplicatedLog<RosterHistory> + 'static, V: Service + Send + 'static> Dri
 
     fn catch_up(&self, timeout: Duration) -> Outcome<'_, ()> {
         Box::pin(async move { self.slot.with(|node| node.read(|_| (), timeout)) })
+    }
+
+    fn snapshot(&self) -> Outcome<'_, LogIndex> {
+        Box::pin(async { self.slot.with(|node| node.snapshot(Duration::MAX)) })
     }
 
     fn report(&self) -> Result<Report, CallError> {

@@ -1,12 +1,17 @@
 //! The members, the leader and the progress of a running protocol, as other tasks see them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use synod_membership::configuration::{ChangeError, Configuration};
 use synod_transport::ids::{LogIndex, NodeId, Position};
+use synod_transport::machine::Input;
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, Situation};
-use synod_transport::replication::ReplicatedLog;
+use synod_transport::replication::replica::{Candidate, successor};
+use synod_transport::replication::{Command, ReplicatedLog};
+use synod_transport::time::Instant;
 
+use super::fitness::{Ability, Fitness};
 use super::steps::{Goal, Step};
 
 /// What a replica knows about its group.
@@ -16,6 +21,8 @@ pub struct View {
     pub members: (Position, Configuration),
     /// On a leader: up to which index the log of each member matched at the last heartbeat.
     pub matched: BTreeMap<NodeId, LogIndex>,
+    /// What was committed at least half an election timeout ago. A replica that has applied it is ready to lead.
+    settled: LogIndex,
     /// A change of this field alone doesn't notify watchers.
     pub standing: Standing,
 }
@@ -30,6 +37,8 @@ pub struct Standing {
     pub is_committed: bool,
     pub is_asleep: bool,
     pub has_slow_disk: bool,
+    /// On a leader: the target of its last transfer.
+    last_choice: Option<NodeId>,
 }
 
 /// A leader's committed configuration, and its next step towards a goal.
@@ -41,7 +50,8 @@ pub struct Plan {
 
 impl View {
     pub fn new((at, members): (Position, &Configuration)) -> Self {
-        Self { members: (at, members.clone()), matched: BTreeMap::new(), standing: Standing::default() }
+        let (matched, settled, standing) = Default::default();
+        Self { members: (at, members.clone()), matched, settled, standing }
     }
 
     /// `None` unless this replica leads, because the others may not know the current members.
@@ -64,7 +74,9 @@ impl View {
 
     /// On a leader: the other voters that answer and have caught up.
     pub fn caught_up(&self) -> Vec<NodeId> {
-        self.other_voters(|now| now.live.and(now.caught_up))
+        let (Some(now), (_, members)) = (self.standing.situation, &self.members) else { return Vec::new() };
+        let ids = now.live.and(now.caught_up).slots().filter_map(|slot| members.ids().id(slot));
+        ids.filter(|id| *id != now.leader && members.votes(*id)).collect()
     }
 
     pub fn has_caught_up(&self, member: NodeId) -> bool {
@@ -74,23 +86,49 @@ impl View {
             .is_some_and(|(now, slot)| now.caught_up.contains(slot))
     }
 
-    pub fn other_voters(&self, choose: fn(&Situation) -> NodeSet) -> Vec<NodeId> {
-        let (Some(now), (_, members)) = (self.standing.situation, &self.members) else { return Vec::new() };
-        let ids = choose(&now).slots().filter_map(|slot| members.ids().id(slot));
-        ids.filter(|id| *id != now.leader && members.votes(*id)).collect()
+    /// On a leader: the best [`successor`] among these members, each with its place in the stack's preferences.
+    /// It must vote, and would have to lead better than `own`.
+    pub fn successor(
+        &self,
+        own: Fitness,
+        members: impl IntoIterator<Item = (NodeId, Fitness, usize)>,
+    ) -> Option<NodeId> {
+        let (now, configuration) = (self.standing.situation?, &self.members.1);
+        let own = Fitness { applied: self.settled, ..own };
+        let candidates = members.into_iter().filter_map(|(id, fitness, preference)| {
+            let (slot, matched) = (configuration.ids().slot(id)?, self.matched.get(&id).copied());
+            // All replicas that are ready count as equal, although they are at different entries.
+            let applied = fitness.applied.min(matched.unwrap_or(self.settled)).min(self.settled);
+            let (fitness, matched) = (Fitness { applied, ..fitness }, matched.unwrap_or_default());
+            let is_live = fitness.ability != Ability::Unknown || now.live.contains(slot);
+            let was_chosen = self.standing.last_choice == Some(id);
+            let is_better = is_live && configuration.votes(id) && fitness > own;
+            is_better.then_some(Candidate { is_live, fitness, was_chosen, preference, matched, id })
+        });
+        successor(now.leader, candidates)
+    }
+
+    /// Whether this member could take writes at once, if it were the leader.
+    pub fn is_ready(&self, id: NodeId, fitness: Fitness) -> bool {
+        let is_current =
+            fitness.applied >= self.settled && self.matched.get(&id).is_none_or(|it| *it >= self.settled);
+        fitness.ability == Ability::Writes && is_current
     }
 }
 
 /// Remembers what a shared [`View`] has, so that most steps of the protocol needn't lock it.
-#[derive(Default)]
 pub struct Tracker {
     at: Position,
     pub standing: Standing,
+    half_timeout: Duration,
+    /// The latest sample of the commit index with its time, and the sample before that.
+    commits: (Instant, LogIndex, LogIndex),
 }
 
 /// What a [`Tracker`] has to know about a step.
 #[derive(Clone, Copy)]
 pub struct Occasion {
+    pub now: Instant,
     pub is_timer: bool,
     pub is_asleep: bool,
     /// Whether the protocol has reported its members.
@@ -98,20 +136,37 @@ pub struct Occasion {
 }
 
 impl Tracker {
+    pub fn new(election_timeout: Duration) -> Self {
+        let (at, standing, commits) = Default::default();
+        Self { at, standing, half_timeout: election_timeout / 2, commits }
+    }
+
+    /// Call it before each step.
+    pub fn note_input<M, R>(&mut self, input: &Input<'_, M, Command<R>>) {
+        if let Input::Command { command: Command::Transfer(to), .. } = input {
+            // The view then differs from this copy, and is published at the next heartbeat.
+            self.standing.last_choice = *to;
+        }
+    }
+
     /// Call it after each step. If the view is outdated, `publish` gets a function that updates the view and
     /// returns whether to notify watchers. Returns whether the members are new.
     pub fn observe<H: ConfigurationHistory>(
         &mut self,
         protocol: &impl ReplicatedLog<H>,
         (at, members): (Position, &Configuration),
-        Occasion { is_timer, is_asleep, has_news }: Occasion,
+        Occasion { now, is_timer, is_asleep, has_news }: Occasion,
         publish: impl FnOnce(&dyn Fn(&mut View) -> bool),
     ) -> bool {
+        let (sampled_at, sample, _) = self.commits;
+        if is_asleep || now.since(sampled_at) >= self.half_timeout {
+            self.commits = (now, protocol.commit(), if is_asleep { protocol.commit() } else { sample });
+        }
         let mut situation = protocol.situation();
-        if let Some(now) = situation.as_mut().filter(|_| is_asleep) {
+        if let Some(situation) = situation.as_mut().filter(|_| is_asleep) {
             // A sleeping leader has contacted no member lately, so count all as live. Whoever acts on that
             // asks their nodes first.
-            now.live = NodeSet::first(members.ids().len());
+            situation.live = NodeSet::first(members.ids().len());
         }
         let is_committed = at.index <= protocol.commit();
         let has_slow_disk = protocol.has_slow_disk();
@@ -119,12 +174,12 @@ impl Tracker {
             let node = protocol.id();
             tracing::warn!(%node, "giving up the leadership, because this disk is much slower than a quorum's");
         }
-        let standing =
-            Standing { leader: protocol.leader(), situation, is_committed, is_asleep, has_slow_disk };
-        let before = std::mem::replace(self, Self { at, standing });
-        let has_new_members = has_news || at != before.at;
-        let shows_progress = is_timer || is_asleep != before.standing.is_asleep;
-        if has_new_members || shows_progress || standing != before.standing {
+        let (leader, last_choice) = (protocol.leader(), situation.and(self.standing.last_choice));
+        let standing = Standing { leader, situation, is_committed, is_asleep, has_slow_disk, last_choice };
+        let before = std::mem::replace(&mut self.standing, standing);
+        let has_new_members = std::mem::replace(&mut self.at, at) != at || has_news;
+        let shows_progress = is_timer || is_asleep != before.is_asleep;
+        if has_new_members || shows_progress || standing != before {
             let matched = || members.ids().ids().iter().zip(protocol.matched().unwrap_or_default());
             publish(&|view| {
                 let has_progress = shows_progress && !matched().eq(&view.matched);
@@ -134,7 +189,7 @@ impl Tracker {
                 if has_new_members {
                     view.members = (at, members.clone());
                 }
-                view.standing = standing;
+                (view.settled, view.standing) = (self.commits.2, standing);
                 has_new_members || has_progress
             });
         }

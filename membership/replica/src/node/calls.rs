@@ -1,20 +1,22 @@
 //! Takes a call to the leader, and repeats it while that is safe.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_transport::ids::NodeId;
+use synod_transport::ids::{LogIndex, NodeId};
 use synod_transport::wire::{Reader, WireError};
 
 use super::message::{Call, MAX_COMMAND_BYTES, Request, Response, decode_members};
+use super::peers::Peer;
 use super::roster::check_addresses;
 use super::shared::{Node, exchange};
 use crate::error::CallError;
 use crate::status::Member;
 
 impl Node {
-    pub(crate) async fn propose(&self, command: Bytes) -> Result<Bytes, CallError> {
+    pub(crate) async fn propose(self: &Arc<Self>, command: Bytes) -> Result<Bytes, CallError> {
         if command.len() > MAX_COMMAND_BYTES {
             let why =
                 format!("a command of {} bytes is over the limit of {MAX_COMMAND_BYTES}", command.len());
@@ -23,21 +25,45 @@ impl Node {
         self.call(Call::Propose(command)).await
     }
 
-    pub(crate) async fn add(&self, address: String) -> Result<NodeId, CallError> {
+    pub(crate) async fn add(self: &Arc<Self>, address: String) -> Result<NodeId, CallError> {
         check_addresses([&address]).map_err(CallError::Refused)?;
         Reader::new(self.call(Call::Add(address)).await?).node().map_err(unreadable)
     }
 
-    pub(crate) async fn promote(&self, id: NodeId) -> Result<(), CallError> {
+    pub(crate) async fn promote(self: &Arc<Self>, id: NodeId) -> Result<(), CallError> {
         self.call(Call::Promote(id)).await.map(drop)
     }
 
-    pub(crate) async fn remove(&self, id: NodeId) -> Result<(), CallError> {
+    pub(crate) async fn remove(self: &Arc<Self>, id: NodeId) -> Result<(), CallError> {
         self.call(Call::Remove(id)).await.map(drop)
     }
 
-    pub(crate) async fn members(&self) -> Result<Vec<Member>, CallError> {
-        decode_members(self.call(Call::Members).await?).map_err(unreadable)
+    pub(crate) async fn members(self: &Arc<Self>) -> Result<Vec<Member>, CallError> {
+        decode_members(&self.call(Call::Members { wants_applied: true }).await?).map_err(unreadable)
+    }
+
+    pub(crate) async fn demote(self: &Arc<Self>, id: NodeId) -> Result<(), CallError> {
+        self.call(Call::Demote(id)).await.map(drop)
+    }
+
+    /// The call names its goal, so that a repetition doesn't move the leadership again.
+    pub(crate) async fn transfer(self: &Arc<Self>, to: Option<NodeId>) -> Result<(), CallError> {
+        let leader = |_| {
+            let leader = self.state().leader();
+            std::future::ready(leader.ok_or_else(|| self.leaderless()))
+        };
+        let call = match to {
+            Some(id) => Call::Lead(id),
+            None => Call::Resign(self.retry(true, leader).await?),
+        };
+        self.call(call).await.map(drop)
+    }
+
+    pub(crate) async fn snapshot(&self) -> Result<LogIndex, CallError> {
+        match self.report()?.applied {
+            LogIndex::ZERO => self.driver().map(|_| LogIndex::ZERO),
+            _ => self.driver()?.snapshot().await.map_err(|error| self.explain(error)),
+        }
     }
 
     /// Repeats a read until the timeout. Each attempt gets the time that is left.
@@ -51,7 +77,7 @@ impl Node {
         })
     }
 
-    async fn call(&self, call: Call) -> Result<Bytes, CallError> {
+    async fn call(self: &Arc<Self>, call: Call) -> Result<Bytes, CallError> {
         self.retry(!matches!(call, Call::Propose(_)), |left| self.attempt(&call, left)).await
     }
 
@@ -89,7 +115,7 @@ impl Node {
         }
     }
 
-    async fn attempt(&self, call: &Call, timeout: Duration) -> Result<Bytes, CallError> {
+    async fn attempt(self: &Arc<Self>, call: &Call, timeout: Duration) -> Result<Bytes, CallError> {
         let (own, term, leader) = {
             let state = self.state();
             (state.identity, state.term, state.leader().and_then(|id| state.locate(id)))
@@ -100,6 +126,14 @@ impl Node {
         }
         if !self.state().peers.all.get(&to.id).is_some_and(|it| it.takes_calls) {
             return Err(CallError::Unavailable(format!("the leader at {address:?} is silent")));
+        }
+        let is_of_release_6 = |it: &Peer| it.presence().is_some_and(|it| it.activity.is_none());
+        if matches!(call, Call::Demote(_) | Call::Lead(_) | Call::Resign(_))
+            && self.state().peers.all.get(&to.id).is_some_and(is_of_release_6)
+        {
+            return Err(CallError::Refused(format!(
+                "the leader at {address:?} runs release 6; upgrade it first"
+            )));
         }
         let request = Request::Call { to, term, nonce: self.random(), call: call.clone() };
         // Keep time to repeat the call, in case this leader hangs and another takes over.
@@ -114,6 +148,8 @@ impl Node {
     async fn forward(&self, address: &str, request: &Request, timeout: Duration) -> Result<Bytes, CallError> {
         match exchange(&*self.runtime, address, request, timeout).await {
             Ok(Response::Outcome(outcome)) => outcome,
+            // This node hasn't ended, so it can try another leader.
+            Ok(Response::Ended(why)) => Err(CallError::Unavailable(why)),
             Ok(Response::Presence(_)) => {
                 Err(CallError::Unavailable(format!("the leader has left {address:?}")))
             }

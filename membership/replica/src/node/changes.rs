@@ -1,6 +1,8 @@
 //! What the leader does for a call. A change of the members takes safe steps towards a goal, so any leader
 //! can repeat or finish it.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,15 +22,26 @@ use crate::internal::view::{Plan, View};
 use crate::status::Member;
 
 impl Node {
-    pub(super) async fn perform(&self, call: &Call, timeout: Duration) -> Result<Bytes, CallError> {
+    pub(super) async fn perform(
+        self: &Arc<Self>,
+        call: &Call,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
         let (id, goal) = match call {
             Call::Propose(command) => return self.propose_here(command.clone(), timeout).await,
-            Call::Members => return self.list_members(),
+            Call::Members { wants_applied } => return self.list_members(*wants_applied),
+            Call::Lead(id) if *id != self.identity().id => return self.resign_to(*id).await,
+            Call::Resign(id) if *id == self.identity().id => return self.resign().await,
+            Call::Lead(_) | Call::Resign(_) => {
+                self.driver()?.catch_up(timeout).await?;
+                return self.leaders_view().map(|_| Bytes::new());
+            }
             Call::Add(address) => {
                 let id = self.add_here(address, timeout).await?;
                 return Ok(Bytes::copy_from_slice(&id.get().to_le_bytes()));
             }
             Call::Promote(id) => (*id, Goal { voters: vec![*id], ..Goal::default() }),
+            Call::Demote(id) => (*id, Goal { learners: vec![*id], ..Goal::default() }),
             Call::Remove(id) => (*id, Goal { removed: vec![*id], ..Goal::default() }),
         };
         if self.plan(&goal)?.step.is_none() {
@@ -47,21 +60,19 @@ impl Node {
 
     async fn propose_here(&self, command: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let _proposal = self.proposals.begin();
-        if self.transfers.any() {
-            return Err(CallError::Unavailable("the leader is handing over".to_owned()));
+        if self.is_draining.load(SeqCst) {
+            return Err(CallError::Unavailable("the leader is stopping".to_owned()));
         }
         self.driver()?.propose(command, timeout).await
     }
 
-    /// Finishes the writes in flight first, because a former leader can't tell their outcome.
-    pub(super) async fn transfer(&self, to: Option<NodeId>) -> Result<(), CallError> {
-        let (_transfer, timeout) = (self.transfers.begin(), self.options.consensus.election_timeout);
-        self.wait_while(timeout, || self.proposals.any()).await;
-        self.driver()?.command(Command::Transfer(to), timeout).await.map(drop)
-    }
-
     /// Returns false if the goal for this member was already reached.
-    async fn step_towards(&self, id: NodeId, goal: &Goal, timeout: Duration) -> Result<bool, CallError> {
+    async fn step_towards(
+        self: &Arc<Self>,
+        id: NodeId,
+        goal: &Goal,
+        timeout: Duration,
+    ) -> Result<bool, CallError> {
         let Plan { based_on, members, step } = self.plan(goal)?;
         if members.get(id).is_none() && !(goal.removed.contains(&id) && members.is_retired(id)) {
             return Err(ChangeError::NotAMember(id).into());
@@ -74,8 +85,7 @@ impl Node {
                 return self.edit(based_on, change, Contacts::new(), timeout).await.map(|()| true);
             }
         }
-        self.transfer(None).await?;
-        Err(CallError::Unavailable("the leader has handed over".to_owned()))
+        self.resign().await.map(|_| true)
     }
 
     /// Adds the node at this address as a learner, or moves the member whose stores it has.
@@ -165,7 +175,7 @@ impl Node {
         let Some(voters) = voters_after(members, change) else { return Ok(()) };
         let (quorum, own) = (Majority::new(NodeSet::first(voters.len())), self.identity().id);
         let is_won = |live| quorum.verdict(Phase::Two, live, NodeSet::EMPTY) == Verdict::Won;
-        let mut failure = CallError::Refused("the last voter can't be removed".to_owned());
+        let mut failure = CallError::Refused("the last voter can't be removed or demoted".to_owned());
         let mut live = NodeSet::EMPTY;
         for (slot, id) in voters.into_iter().enumerate() {
             let needs_no_probe = id == own || (members.votes(id) && is_won(live));
@@ -182,17 +192,16 @@ impl Node {
     }
 
     /// Fails unless this member answers at its listed address.
-    async fn reach(&self, id: NodeId) -> Result<Presence, String> {
+    pub(super) async fn reach(&self, id: NodeId) -> Result<Presence, String> {
         let (member, address) = self.state().locate(id).ok_or("the member has no address")?;
         let presence = self.ask(&address, &Request::Probe).await?;
         self.recognise(member, &address, presence).await
     }
 
-    fn list_members(&self) -> Result<Bytes, CallError> {
-        let (View { members: (_, members), matched, .. }, problem) =
-            (self.leaders_view()?, self.report()?.problem());
-        let state = self.state();
-        Ok(encode_members(members.iter().map(|(id, _)| {
+    fn list_members(&self, with_applied: bool) -> Result<Bytes, CallError> {
+        let (View { members: (_, members), matched, .. }, report) = (self.leaders_view()?, self.report()?);
+        let (applied, problem, state) = (report.applied, report.problem(), self.state());
+        let list = members.iter().map(|(id, _)| {
             let (peer, is_leader) = (state.peers.all.get(&id), id == state.identity.id);
             let lag =
                 matched.get(&id).filter(|it| **it > LogIndex::ZERO).map(|it| state.last.index.since(*it));
@@ -202,9 +211,15 @@ impl Node {
                 is_voter: members.votes(id),
                 is_leader,
                 lag: if is_leader { Some(0) } else { lag },
+                applied: if is_leader {
+                    Some(applied)
+                } else {
+                    peer.and_then(Peer::presence).map(|it| it.applied)
+                },
                 problem: if is_leader { problem.clone() } else { peer.and_then(Peer::problem) },
             }
-        })))
+        });
+        Ok(encode_members(list, with_applied))
     }
 
     pub(super) fn leaders_view(&self) -> Result<View, CallError> {

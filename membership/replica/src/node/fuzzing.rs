@@ -2,15 +2,19 @@
 
 use bytes::Bytes;
 
-use super::message::{Request, Response, decode_members, encode_members, seal};
+use super::message::{Request, Response, WITH_APPLIED, decode_members, encode_members, seal};
 
 /// Takes a request, a response or a list of members after its kind, without the format and the checksum.
 /// Returns the same encoding of what was decoded, or `None` if it is invalid.
 pub fn reencode(data: &[u8]) -> Option<Bytes> {
     let (&kind, fields) = data.split_first()?;
     if kind == u8::MAX {
-        let members = decode_members(Bytes::copy_from_slice(fields)).ok()?;
-        return Some([&[kind], &*encode_members(members.into_iter())].concat().into());
+        let members = decode_members(&Bytes::copy_from_slice(fields)).ok()?;
+        return Some(
+            [&[kind], &*encode_members(members.into_iter(), fields.starts_with(&WITH_APPLIED))]
+                .concat()
+                .into(),
+        );
     }
     let message = seal(kind, |out| out.raw(fields));
     let request = Request::decode(message.clone()).map(|it| it.encode());

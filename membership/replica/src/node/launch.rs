@@ -78,10 +78,11 @@ where
         launch: Mutex::new(None),
         driver: OnceLock::new(),
         inbox: Default::default(),
+        down: Default::default(),
         rng: Mutex::new(rng),
         state: Mutex::new(State { identity, ..State::default() }),
         proposals: Default::default(),
-        transfers: Default::default(),
+        is_draining: false.into(),
         end: OnceLock::new(),
     }));
     if identity.is_member() {

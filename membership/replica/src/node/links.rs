@@ -5,6 +5,7 @@
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_transport::ids::{NodeId, Position};
@@ -44,6 +45,15 @@ impl Inbound for Links {
             }
         }
         if out.len() == before { Poll::Pending } else { Poll::Ready(Ok(out.len() - before)) }
+    }
+
+    fn poll_peer_down(&mut self, cx: &mut Context<'_>) -> Poll<NodeId> {
+        match self.0.upgrade().map(|node| node.down.poll_take(cx, 1, 0)) {
+            Some(Poll::Ready(Ok(reports))) => {
+                reports.first().map_or(Poll::Pending, |it| Poll::Ready(it.from))
+            }
+            _ => Poll::Pending,
+        }
     }
 }
 
@@ -86,15 +96,28 @@ impl Link {
             // These frames are outdated by the time that the peer returns.
             self.queue.clear();
         }
-        self.node.note(self.to, self.class, answer);
+        self.node.note((self.to, self.class), start, answer);
     }
 
     async fn deliver(&self, sequence: Sequence, frames: Vec<Bytes>) -> Result<Presence, String> {
         let (to, address) = self.node.state().locate(self.to).ok_or("the member was removed")?;
+        let is_greeting = frames.is_empty();
         let request = Request::Frames { from: self.node.sender(), to, class: self.class, sequence, frames };
         let bytes = lock(&self.pipeline).bytes_in_flight();
-        let presence = self.node.ask_behind(bytes, &address, &request).await?;
-        self.node.recognise(to, &address, presence).await
+        let answer = self.node.ask_behind(bytes, &address, &request).await;
+        let is_down = match &answer {
+            // A silent leader that answers may have restarted, or stepped down.
+            Ok(it) => {
+                is_greeting
+                    && it.activity.is_some_and(|it| !it.leads)
+                    && self.node.silent_leader() == Some(self.to)
+            }
+            Err(it) => it.has_ended,
+        };
+        if is_down {
+            self.node.report_down(self.to);
+        }
+        self.node.recognise(to, &address, answer.map_err(|it| it.why)?).await
     }
 }
 
@@ -120,6 +143,34 @@ impl Node {
         if queue.push(Received { from, class, bytes }) { Ok(()) } else { Err(SendError::Full(to)) }
     }
 
+    /// Lets the protocol replace a leader, or give up on a successor, without waiting for a timeout.
+    pub(super) fn report_down(&self, peer: NodeId) {
+        // A full queue has enough such reports.
+        self.down.push(Received { from: peer, class: Class::Control, bytes: Bytes::new() });
+    }
+
+    /// The leader, if its last heartbeat is overdue.
+    pub(super) fn silent_leader(&self) -> Option<NodeId> {
+        let (state, interval) = (self.state(), self.options.consensus.heartbeat_interval);
+        let leader = state.leader().filter(|id| *id != state.identity.id)?;
+        let silence = self.runtime.now().saturating_sub(state.peers.all.get(&leader)?.heard_at);
+        (silence > interval.saturating_add(interval / 2)).then_some(leader)
+    }
+
+    /// Sends a request without frames. Its answer shows how the peer is.
+    pub(super) fn greet(self: &Arc<Self>, id: NodeId) {
+        if let Err(error) = self.enqueue(id, Class::Control, Bytes::new()) {
+            tracing::debug!("a peer was not greeted: {error}");
+        }
+    }
+
+    pub(super) fn greet_all(self: &Arc<Self>) {
+        let state = self.state();
+        let others = Vec::from_iter(state.peers.all.keys().copied().filter(|id| *id != state.identity.id));
+        drop(state);
+        others.into_iter().for_each(|id| self.greet(id));
+    }
+
     fn sender(&self) -> Sender {
         let (state, address) = (self.state(), self.options.address.clone());
         let is_listed = state.locate(state.identity.id).is_some_and(|(_, listed)| listed == address);
@@ -132,7 +183,7 @@ impl Node {
         }
     }
 
-    fn note(&self, id: NodeId, class: Class, answer: Result<Presence, String>) {
+    fn note(&self, (id, class): (NodeId, Class), asked_at: Duration, answer: Result<Presence, String>) {
         let mut state = self.state();
         // A new learner takes no frames until its entry is committed.
         let is_changing =
@@ -144,6 +195,9 @@ impl Node {
             peer.answers.clear();
         }
         peer.answers.insert(class, answer);
+        if class == Class::Control {
+            peer.asked_at = asked_at;
+        }
         drop(state);
         if let Some(why) = failure.filter(|_| !is_changing) {
             tracing::warn!(member = %id, "a message was not delivered: {why}");

@@ -1,5 +1,6 @@
 //! The requests and responses that the user's network carries. Each begins with [`FORMAT`] and a kind, and
-//! ends with a CRC-32C, because we know nothing about that network.
+//! ends with a CRC-32C, because we know nothing about that network. A decoder ignores what follows the fields
+//! that it knows, so later releases add theirs at the end.
 
 use bytes::Bytes;
 use synod_transport::ids::{LogIndex, NodeId, Position, Term};
@@ -18,6 +19,8 @@ const FORMAT: u32 = u32::from_le_bytes(*b"syr1");
 /// Keeps requests within 1 MiB, which is a common limit of proxies.
 pub(crate) const MAX_FRAME_BYTES: usize = (1 << 20) - 768;
 pub(super) const MAX_COMMAND_BYTES: usize = MAX_FRAME_BYTES - 256;
+/// Begins a list of members that has their applied indexes. No member has this id.
+pub(super) const WITH_APPLIED: [u8; 8] = [u8::MAX; 8];
 
 pub(super) enum Request {
     /// Asks for the receiver's [`Presence`].
@@ -60,13 +63,24 @@ pub(super) enum Call {
     Add(String),
     Promote(NodeId),
     Remove(NodeId),
-    Members,
+    /// Release 6 neither asks for the applied indexes nor sends them.
+    Members {
+        wants_applied: bool,
+    },
+    /// Release 6 doesn't know this call and the next two.
+    Demote(NodeId),
+    /// This member should lead.
+    Lead(NodeId),
+    /// This member shouldn't lead.
+    Resign(NodeId),
 }
 
 pub(super) enum Response {
     /// Answers all but calls, and any request that was meant for another node.
     Presence(Presence),
     Outcome(Result<Bytes, CallError>),
+    /// The node has stopped or failed, although its server still runs. Release 6 takes this for `Unavailable`.
+    Ended(String),
 }
 
 /// Who runs at an address, and how well.
@@ -79,6 +93,15 @@ pub(super) struct Presence {
     pub(super) applied: LogIndex,
     pub(super) is_stalled: bool,
     pub(super) problem: Option<String>,
+    /// `None` from release 6.
+    pub(super) activity: Option<Activity>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Activity {
+    pub(super) leads: bool,
+    pub(super) is_stopping: bool,
+    pub(super) has_slow_disk: bool,
 }
 
 impl Request {
@@ -150,13 +173,19 @@ impl Call {
             Self::Add(_) => 1,
             Self::Promote(_) => 2,
             Self::Remove(_) => 3,
-            Self::Members => 4,
+            Self::Members { .. } => 4,
+            Self::Demote(_) => 5,
+            Self::Lead(_) => 6,
+            Self::Resign(_) => 7,
         });
         match self {
             Self::Propose(command) => out.raw(command),
             Self::Add(address) => encode_bytes(address, out),
-            Self::Promote(id) | Self::Remove(id) => out.u64(id.get()),
-            Self::Members => {}
+            Self::Promote(id) | Self::Remove(id) | Self::Demote(id) | Self::Lead(id) | Self::Resign(id) => {
+                out.u64(id.get());
+            }
+            Self::Members { wants_applied: true } => out.u8(0),
+            Self::Members { wants_applied: false } => {}
         }
     }
 
@@ -166,7 +195,10 @@ impl Call {
             1 => Self::Add(address(from)?),
             2 => Self::Promote(from.node()?),
             3 => Self::Remove(from.node()?),
-            4 => Self::Members,
+            4 => Self::Members { wants_applied: from.remaining() > 0 },
+            5 => Self::Demote(from.node()?),
+            6 => Self::Lead(from.node()?),
+            7 => Self::Resign(from.node()?),
             kind => return Err(undefined("the kind of call", kind)),
         })
     }
@@ -183,13 +215,19 @@ impl Response {
                 out.u64(presence.applied.get());
                 out.bool(presence.is_stalled);
                 encode_bytes(presence.problem.as_deref().unwrap_or_default(), out);
+                let flags =
+                    presence.activity.iter().flat_map(|it| [it.leads, it.is_stopping, it.has_slow_disk]);
+                flags.for_each(|it| out.bool(it));
             }),
             Self::Outcome(Ok(reply)) => seal(17, |out| out.raw(reply)),
             Self::Outcome(Err(CallError::Unknown(why))) => seal(18, |out| encode_bytes(why, out)),
             Self::Outcome(Err(CallError::Refused(why))) => seal(19, |out| encode_bytes(why, out)),
             Self::Outcome(Err(CallError::Unavailable(why))) => seal(20, |out| encode_bytes(why, out)),
-            // The caller's own node hasn't ended, so it can try another leader.
-            Self::Outcome(Err(ended)) => seal(20, |out| encode_bytes(ended.to_string(), out)),
+            Self::Outcome(Err(ended)) => Self::Ended(ended.to_string()).encode(),
+            Self::Ended(why) => seal(20, |out| {
+                encode_bytes(why, out);
+                out.u8(0);
+            }),
         }
     }
 
@@ -204,19 +242,33 @@ impl Response {
                 applied: from.index()?,
                 is_stalled: from.bool("the stall")?,
                 problem: problem(from)?,
+                activity: (from.remaining() > 0).then(|| Activity::decode(from)).transpose()?,
             }),
             17 => Self::Outcome(Ok(from.bytes(from.remaining())?)),
             18 => Self::Outcome(Err(CallError::Unknown(text(from)?))),
             19 => Self::Outcome(Err(CallError::Refused(text(from)?))),
-            20 => Self::Outcome(Err(CallError::Unavailable(text(from)?))),
+            20 => match (text(from)?, from.remaining()) {
+                (why, 0) => Self::Outcome(Err(CallError::Unavailable(why))),
+                (why, _) => Self::Ended(why),
+            },
             kind => return Err(undefined("the kind of response", kind)),
         })
     }
 }
 
+impl Activity {
+    fn decode(from: &mut Reader) -> Result<Self, WireError> {
+        let mut flag = || from.bool("the activity");
+        Ok(Self { leads: flag()?, is_stopping: flag()?, has_slow_disk: flag()? })
+    }
+}
+
 /// The reply to [`Call::Members`].
-pub(super) fn encode_members(members: impl Iterator<Item = Member>) -> Bytes {
+pub(super) fn encode_members(members: impl Iterator<Item = Member>, with_applied: bool) -> Bytes {
     let out = &mut Writer::default();
+    if with_applied {
+        out.raw(&WITH_APPLIED);
+    }
     for member in members {
         out.u64(member.id.get());
         encode_bytes(member.address, out);
@@ -224,19 +276,25 @@ pub(super) fn encode_members(members: impl Iterator<Item = Member>) -> Bytes {
         out.bool(member.is_leader);
         out.u64(member.lag.unwrap_or(u64::MAX));
         encode_bytes(member.problem.unwrap_or_default(), out);
+        if with_applied {
+            out.u64(member.applied.map_or(u64::MAX, LogIndex::get));
+        }
     }
     out.take()
 }
 
-pub(super) fn decode_members(reply: Bytes) -> Result<Vec<Member>, WireError> {
-    until_end(&mut Reader::new(reply), |from| {
+pub(super) fn decode_members(reply: &Bytes) -> Result<Vec<Member>, WireError> {
+    let with_applied = reply.starts_with(&WITH_APPLIED);
+    let known = |from: &mut Reader| from.u64().map(|it| Some(it).filter(|it| *it != u64::MAX));
+    until_end(&mut Reader::new(reply.slice(if with_applied { WITH_APPLIED.len() } else { 0 }..)), |from| {
         Ok(Member {
             id: from.node()?,
             address: address(from)?,
             is_voter: from.bool("the vote")?,
             is_leader: from.bool("the leadership")?,
-            lag: Some(from.u64()?).filter(|lag| *lag != u64::MAX),
+            lag: known(from)?,
             problem: problem(from)?,
+            applied: if with_applied { known(from)?.map(LogIndex::new) } else { None },
         })
     })
 }
@@ -262,7 +320,7 @@ fn unseal(mut bytes: Bytes) -> Result<Reader, WireError> {
 
 fn until_end<T>(
     from: &mut Reader,
-    item: fn(&mut Reader) -> Result<T, WireError>,
+    item: impl Fn(&mut Reader) -> Result<T, WireError>,
 ) -> Result<Vec<T>, WireError> {
     std::iter::from_fn(|| (from.remaining() > 0).then(|| item(from))).collect()
 }

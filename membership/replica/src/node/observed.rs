@@ -22,22 +22,29 @@ pub(crate) struct Observed<L> {
 }
 
 impl<L: ReplicatedLog<RosterHistory>> Observed<L> {
-    pub(super) fn new(protocol: L, node: &Arc<Node>, store: u64) -> Self {
-        let (term, tracker) = (protocol.term(), Tracker::default());
+    pub(super) fn new(mut protocol: L, node: &Arc<Node>, store: u64) -> Self {
+        let (term, tracker) = (protocol.term(), Tracker::new(node.options.consensus.election_timeout));
         node.state().first_term = term;
+        protocol.take_resignation();
         let mut this = Self { protocol, node: Arc::downgrade(node), tracker, store, term };
-        this.show(true);
+        this.show(Instant::ZERO, true);
         this
     }
 
-    fn show(&mut self, is_timer: bool) {
+    /// The node chooses the successor, because it knows how its peers are.
+    fn ask_for_successor(&self) {
+        self.node.upgrade().inspect(|node| node.state().wants_successor = true);
+    }
+
+    fn show(&mut self, now: Instant, is_timer: bool) {
         let (history, term) = (self.protocol.history(), self.protocol.term());
         let (at, members) = history.history.latest();
         let has_news = std::mem::replace(&mut self.term, term) != term;
-        let occasion = Occasion { is_timer, is_asleep: false, has_news };
+        let occasion = Occasion { now, is_timer, is_asleep: false, has_news };
         self.tracker.observe(&self.protocol, (at, members), occasion, |update| {
             let Some(node) = self.node.upgrade() else { return };
             let mut state = node.state();
+            let before = state.leading_term();
             update(state.view.get_or_insert_with(|| View::new((at, members))));
             state.term = term;
             if is_timer {
@@ -45,6 +52,11 @@ impl<L: ReplicatedLog<RosterHistory>> Observed<L> {
             }
             if state.peers.at != at || state.peers.roster.is_none() {
                 state.peers.set_roster(at, history.latest().cloned());
+            }
+            let has_changed = state.leading_term() != before;
+            drop(state);
+            if has_changed {
+                node.wake_watchers();
             }
         });
     }
@@ -66,7 +78,16 @@ impl<L: ReplicatedLog<RosterHistory>> Machine for Observed<L> {
     }
 
     fn resignation(&self) -> Option<L::Command> {
-        self.protocol.resignation()
+        self.ask_for_successor();
+        None
+    }
+
+    fn committed_through(&self) -> LogIndex {
+        self.protocol.commit()
+    }
+
+    fn peer_down(&mut self, now: Instant, peer: NodeId) {
+        self.protocol.peer_down(now, peer);
     }
 
     fn step(
@@ -80,8 +101,12 @@ impl<L: ReplicatedLog<RosterHistory>> Machine for Observed<L> {
             Input::Message { message, .. } => message.class() == Class::Control,
             input => matches!(input, Input::Wake),
         };
+        self.tracker.note_input(&input);
         self.protocol.step(now, input, effects)?;
-        self.show(is_timer);
+        self.show(now, is_timer);
+        if self.protocol.take_resignation() {
+            self.ask_for_successor();
+        }
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use synod_transport::ids::{NodeId, Position};
 use synod_transport::net::Class;
@@ -38,6 +39,10 @@ pub(super) struct Peer {
     pub(super) early: BTreeMap<Class, Reordering>,
     /// The outcome of the last exchange in each class.
     pub(super) answers: BTreeMap<Class, Result<Presence, String>>,
+    /// When the last exchange of the control class began.
+    pub(super) asked_at: Duration,
+    /// When its protocol last sent something.
+    pub(super) heard_at: Duration,
 }
 
 impl Peers {
@@ -87,8 +92,10 @@ impl Peers {
         match self.all.get_mut(&id).filter(|it| it.contact == contact) {
             Some(peer) => peer.listed_at = listed_at,
             None => {
-                let (queues, early, answers) = Default::default();
-                self.all.insert(id, Peer { contact, listed_at, takes_calls: false, queues, early, answers });
+                let (takes_calls, queues, early, answers, asked_at, heard_at) = Default::default();
+                let peer =
+                    Peer { contact, listed_at, takes_calls, queues, early, answers, asked_at, heard_at };
+                self.all.insert(id, peer);
             }
         }
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_transport::ids::Term;
 use synod_transport::net::{Class, Received};
 
-use super::message::{Call, Presence, Request, Response, Sender};
+use super::message::{Activity, Call, Presence, Request, Response, Sender};
 use super::pipeline::Sequence;
 use super::shared::Node;
 use super::stamp::Identity;
@@ -35,15 +35,21 @@ impl Node {
                 return Ok(Response::Outcome(self.take_call(term, nonce, &call).await));
             }
         }
-        let report = self.report()?;
+        let (report, state) = (self.report()?, self.state());
+        let activity = Activity {
+            leads: state.leader() == Some(state.identity.id),
+            is_stopping: state.is_stopping,
+            has_slow_disk: state.view.as_ref().is_some_and(|it| it.standing.has_slow_disk),
+        };
         Ok(Response::Presence(Presence {
-            identity: self.identity(),
+            identity: state.identity,
             address: self.options.address.clone(),
             protocol: self.protocol.to_owned(),
             founders_hash: self.options.founders_hash(),
             applied: report.applied,
             is_stalled: report.stalled.is_some(),
             problem: report.problem(),
+            activity: Some(activity),
         }))
     }
 
@@ -72,11 +78,12 @@ impl Node {
         let mut state = self.state();
         state.peers.admit(sender).map_err(CallError::Refused)?;
         state.peers.set_takes_calls(from, leads);
-        let due = state
-            .peers
-            .all
-            .get_mut(&from)
-            .map(|it| it.early.entry(class).or_default().accept(sequence, frames));
+        let due = state.peers.all.get_mut(&from).map(|peer| {
+            if !frames.is_empty() {
+                peer.heard_at = self.runtime.now();
+            }
+            peer.early.entry(class).or_default().accept(sequence, frames)
+        });
         let mut due = due.into_iter().flatten().map(|bytes| Received { from, class, bytes });
         let has_room =
             self.inbox.get(usize::from(class.number())).is_some_and(|it| due.all(|frame| it.push(frame)));
@@ -89,7 +96,7 @@ impl Node {
 
     /// An HTTP client or a proxy may repeat a request, and return only the second response. That response
     /// must not say that nothing was done.
-    async fn take_call(&self, term: Term, nonce: u64, call: &Call) -> Result<Bytes, CallError> {
+    async fn take_call(self: &Arc<Self>, term: Term, nonce: u64, call: &Call) -> Result<Bytes, CallError> {
         {
             let state = &mut *self.state();
             let (sorted, by_age) = &mut state.nonces;

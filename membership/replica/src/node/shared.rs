@@ -4,8 +4,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::task::Poll;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use synod_transport::ids::{NodeId, Position, Term};
@@ -33,10 +34,13 @@ pub(crate) struct Node {
     pub(super) driver: OnceLock<Arc<dyn Driver>>,
     /// The received frames of each class.
     pub(super) inbox: [Queue; 3],
+    /// The peers that seem to have ended, as the senders of empty frames.
+    pub(super) down: Queue,
     pub(super) rng: Mutex<Rng>,
     pub(super) state: Mutex<State>,
     pub(super) proposals: InProgress,
-    pub(super) transfers: InProgress,
+    /// Set once a stopping node only finishes its writes.
+    pub(super) is_draining: AtomicBool,
     /// Why the node has ended.
     pub(super) end: OnceLock<CallError>,
 }
@@ -57,6 +61,11 @@ pub(super) struct State {
     pub(super) obstacle: Option<String>,
     /// The member of another cluster, or with other stores, that a peer last looked for at this address.
     pub(super) mistaken_for: Option<Identity>,
+    /// Whether the driver or the protocol has asked for a handover since the last tick.
+    pub(super) wants_successor: bool,
+    pub(super) is_stopping: bool,
+    /// The tasks that wait for a change of the leadership. Each tick wakes them too, which bounds their number.
+    pub(super) watchers: Vec<Waker>,
 }
 
 /// Counts operations, which may be cancelled at any time.
@@ -77,6 +86,11 @@ impl InProgress {
 impl State {
     pub(super) fn leader(&self) -> Option<NodeId> {
         self.view.as_ref()?.standing.leader
+    }
+
+    /// The term, if this node leads in it.
+    pub(super) fn leading_term(&self) -> Option<Term> {
+        self.view.as_ref()?.standing.situation.map(|_| self.term)
     }
 
     /// A peer's identity and address.
@@ -140,6 +154,12 @@ impl Node {
     pub(super) fn close(&self, why: CallError) {
         self.end.get_or_init(|| why);
         self.state().peers.all.clear();
+        self.wake_watchers();
+    }
+
+    pub(super) fn wake_watchers(&self) {
+        let watchers = std::mem::take(&mut self.state().watchers);
+        watchers.into_iter().for_each(Waker::wake);
     }
 
     /// Polls a condition until it is false, or the timeout has passed.
@@ -193,7 +213,7 @@ impl Node {
 
     /// Sends anything but a call, and returns who has answered.
     pub(super) async fn ask(&self, address: &str, request: &Request) -> Result<Presence, String> {
-        self.ask_behind(0, address, request).await
+        self.ask_behind(0, address, request).await.map_err(|it| it.why)
     }
 
     /// The same on a link that has to carry so many bytes of frames, including those of this request.
@@ -202,11 +222,11 @@ impl Node {
         bytes: usize,
         address: &str,
         request: &Request,
-    ) -> Result<Presence, String> {
+    ) -> Result<Presence, Unanswered> {
         // Allow for a link of 0.5 Mbit/s.
         const PER_BYTE_US: u64 = 16;
         let timeout = self.options.consensus.election_timeout.saturating_mul(2);
-        match exchange(
+        let (why, has_ended) = match exchange(
             &*self.runtime,
             address,
             request,
@@ -214,15 +234,24 @@ impl Node {
         )
         .await
         {
-            Ok(Response::Presence(presence)) => Ok(presence),
-            Ok(Response::Outcome(Ok(_))) => Err(format!("{address:?} has answered another request")),
-            Ok(Response::Outcome(Err(CallError::Unavailable(why)))) => {
-                Err(format!("{address:?} answers: {why}"))
+            Ok(Response::Presence(presence)) => return Ok(presence),
+            Ok(Response::Outcome(Ok(_))) => ("has answered another request".to_owned(), false),
+            Ok(Response::Outcome(Err(CallError::Unavailable(why)))) => (format!("answers: {why}"), false),
+            Ok(Response::Outcome(Err(error))) => (format!("answers: {error}"), false),
+            Ok(Response::Ended(why)) => (format!("answers: {why}"), true),
+            Err(error) => {
+                (format!("can't be reached: {error}"), error.kind() == io::ErrorKind::ConnectionRefused)
             }
-            Ok(Response::Outcome(Err(error))) => Err(format!("{address:?} answers: {error}")),
-            Err(error) => Err(format!("{address:?} can't be reached: {error}")),
-        }
+        };
+        Err(Unanswered { why: format!("{address:?} {why}"), has_ended })
     }
+}
+
+/// Why a peer hasn't said who it is.
+pub(super) struct Unanswered {
+    pub(super) why: String,
+    /// Whether no replica runs at its address.
+    pub(super) has_ended: bool,
 }
 
 pub(super) async fn exchange(

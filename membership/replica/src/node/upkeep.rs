@@ -1,11 +1,8 @@
 //! What a node does without being asked, and how it ends.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 
-use bytes::Bytes;
-use synod_transport::ids::{LogIndex, NodeId};
-use synod_transport::net::Class;
-use synod_transport::replication::replica::next_leader;
 use synod_transport::store::FileProbe;
 
 use super::queue::lock;
@@ -14,7 +11,7 @@ use super::shared::Node;
 use crate::error::CallError;
 
 /// With the default heartbeats, the log's files are checked every two seconds.
-const TICKS_PER_PROBE: u64 = 10;
+const TICKS_PER_PROBE: u64 = 20;
 
 impl Node {
     /// Runs until the node ends, and then releases its stores.
@@ -25,23 +22,25 @@ impl Node {
                 self.run_blocking(move |_| probe()).await;
             }
             match self.report() {
-                Ok(report) => self.tick(&report).await,
+                Ok(report) if ticks % 2 == 0 => self.tick(&report).await,
+                Ok(_) => {}
                 Err(ended) => return self.release(ended).await,
             }
-            self.runtime.sleep(self.options.consensus.heartbeat_interval.saturating_mul(2)).await;
+            // A follower only answers, so it would never find out that its leader's process has ended.
+            self.silent_leader().inspect(|leader| self.greet(*leader));
+            self.wake_watchers();
+            self.runtime.sleep(self.options.consensus.heartbeat_interval).await;
         }
     }
 
     /// A leader hands over first, so that a deploy needs no election timeout.
     pub(crate) async fn stop(self: &Arc<Self>) {
-        if self.report().is_ok() && self.leaders_view().is_ok_and(|it| it.members.1.incoming().len() > 1) {
-            // A new leader needs a round of heartbeats to know its followers.
-            let round = self.options.consensus.heartbeat_interval.saturating_mul(3);
-            self.wait_while(round, || self.successor(LogIndex::ZERO).is_none()).await;
-            if let Err(error) = self.hand_over(LogIndex::ZERO).await {
-                tracing::debug!("nobody has taken over the leadership: {error}");
-            }
+        self.state().is_stopping = true;
+        if self.leading_term().is_some() {
+            self.step_down().await;
         }
+        self.is_draining.store(true, SeqCst);
+        self.wait_while(self.options.timeout, || self.proposals.any()).await;
         self.release(self.report().err().unwrap_or(CallError::Stopped)).await;
     }
 
@@ -58,17 +57,18 @@ impl Node {
     }
 
     async fn tick(self: &Arc<Self>, report: &Report) {
-        let (own, leader) = {
-            let state = self.state();
-            (state.identity, state.leader())
+        let (own, leader, wants_successor) = {
+            let mut state = self.state();
+            (state.identity, state.leader(), std::mem::take(&mut state.wants_successor))
         };
         let outcome = match leader {
             _ if !own.is_member() => return self.wait_for_founders().await,
-            None => return self.greet_peers(),
+            // That invites the other founders, and lets a node that was removed or has moved find out why nobody calls.
+            None => return self.greet_all(),
             Some(leader) if leader != own.id => return,
-            // The driver resigns by itself if the service returns an error. One that hangs may only have a
-            // long command, so that takes a voter that has got further.
-            Some(_) if report.stalled.is_some() => self.hand_over(report.applied.next()).await,
+            Some(_) if wants_successor || report.stalled.is_some() => {
+                self.give_way(report, wants_successor).await
+            }
             Some(_) => self.complete_roster().await,
         };
         if let Err(error) = outcome {
@@ -85,32 +85,5 @@ impl Node {
         if self.state().obstacle.replace(obstacle.clone()).as_ref() != Some(&obstacle) {
             tracing::info!("{obstacle}");
         }
-    }
-
-    /// Invites the other founders, and lets a node that was removed or has moved find out why nobody calls.
-    fn greet_peers(self: &Arc<Self>) {
-        let state = self.state();
-        let others = Vec::from_iter(state.peers.all.keys().copied().filter(|id| *id != state.identity.id));
-        drop(state);
-        for id in others {
-            if let Err(error) = self.enqueue(id, Class::Control, Bytes::new()) {
-                tracing::debug!("a peer was not greeted: {error}");
-            }
-        }
-    }
-
-    async fn hand_over(&self, applied: LogIndex) -> Result<(), CallError> {
-        match self.successor(applied) {
-            Some(successor) => self.transfer(Some(successor)).await,
-            None => Ok(()),
-        }
-    }
-
-    /// On a leader: a voter that has applied this entry, and isn't stalled.
-    fn successor(&self, applied: LogIndex) -> Option<NodeId> {
-        let state = self.state();
-        let presence = |id: &_| state.peers.all.get(id)?.presence();
-        let is_fit = |id: &_| presence(id).is_some_and(|it| it.applied >= applied && !it.is_stalled);
-        next_leader(state.identity.id, state.view.as_ref()?.caught_up().into_iter().filter(is_fit))
     }
 }

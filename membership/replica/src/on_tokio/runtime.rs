@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_node::{CommandError, Consistency, Control, Handle, ProposeError};
 use synod_transport::host::Host;
+use synod_transport::ids::LogIndex;
 use synod_transport::machine::{Machine, Refusal};
 use synod_transport::replication::{Command, ReplicatedLog};
 use synod_transport::service::Service;
@@ -150,6 +151,13 @@ impl<L: ReplicatedLog<RosterHistory>, V: 'static> Driver for Running<Observed<L>
 
     fn catch_up(&self, timeout: Duration) -> Outcome<'_, ()> {
         Box::pin(read(&self.handle, Consistency::Linearizable, |_| (), timeout))
+    }
+
+    fn snapshot(&self) -> Outcome<'_, LogIndex> {
+        Box::pin(async {
+            let taken = self.handle.snapshot().await.map(|it| it.at.index);
+            taken.map_err(|error| CallError::Unavailable(format!("no snapshot was taken: {error}")))
+        })
     }
 
     fn report(&self) -> Result<Report, CallError> {

@@ -1,8 +1,10 @@
 //! Stores in memory that outlive their node, and that a test can copy, swap or lose.
 
 use std::io::Read;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_transport::ids::{LogIndex, Position, WriteId};
@@ -13,6 +15,7 @@ use synod_transport::store::{
     Batch, FileProbe, HardState, LogStore, LogSummary, MemLogStore, MemSnapshotStore, Receipt, SnapshotMeta,
     SnapshotStore, StoreError,
 };
+use tokio::time::{Instant, Sleep, sleep};
 
 /// The durable content of a node's three stores.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -24,6 +27,10 @@ pub(crate) struct Image {
     /// How many more writes to any store succeed.
     pub(crate) writes_left: Option<u64>,
     pub(crate) is_stalled: bool,
+    /// How long a sync of the log takes, on tokio.
+    pub(crate) sync: Duration,
+    /// The entries up to this index can't be read before this time. So it takes that long to replay them.
+    pub(crate) replay: Option<(LogIndex, Instant)>,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -36,6 +43,8 @@ pub(crate) struct Log {
     disk: Disk,
     store: MemLogStore,
     earlier: u64,
+    /// The last write of the sync in progress, and that sync's end.
+    syncing: Option<(u64, Pin<Box<Sleep>>)>,
 }
 
 pub(crate) struct Snapshots(Disk, MemSnapshotStore);
@@ -69,7 +78,7 @@ impl Disk {
             receive(&mut snapshots, Chunk { snapshot, offset: 0 }, &bytes).unwrap();
         }
         (
-            Log { disk: self.clone(), store, earlier },
+            Log { disk: self.clone(), store, earlier, syncing: None },
             Snapshots(self.clone(), snapshots),
             Journal(self.clone()),
         )
@@ -107,9 +116,19 @@ impl LogStore for Log {
     }
 
     fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
-        match std::task::ready!(self.store.poll_durable(cx))?.through().get() - self.earlier {
-            0 => self.poll_durable(cx),
-            through => Poll::Ready(Ok(Receipt::attest(WriteId::new(through)))),
+        let (through, sync) = match &mut self.syncing {
+            Some((through, end)) => {
+                ready!(end.as_mut().poll(cx));
+                (*through, Duration::ZERO)
+            }
+            None => {
+                (ready!(self.store.poll_durable(cx))?.through().get() - self.earlier, self.disk.image().sync)
+            }
+        };
+        self.syncing = (!sync.is_zero()).then(|| (through, Box::pin(sleep(sync))));
+        match through == 0 || self.syncing.is_some() {
+            true => self.poll_durable(cx),
+            false => Poll::Ready(Ok(Receipt::attest(WriteId::new(through)))),
         }
     }
 
@@ -120,6 +139,9 @@ impl LogStore for Log {
         max: usize,
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
+        if self.disk.image().replay.is_some_and(|(end, until)| first <= end && Instant::now() < until) {
+            return Ok(());
+        }
         self.store.read(first, last, max, out)
     }
 

@@ -60,14 +60,36 @@ pub(crate) struct Network {
     pub(crate) opening: Option<u64>,
     /// Requests from and to these nodes time out.
     pub(crate) isolated: BTreeSet<&'static str>,
+    /// Requests from the first node to the second are refused.
+    pub(crate) refused: BTreeSet<(&'static str, &'static str)>,
     /// Delays, loses and repeats the requests of nodes on tokio.
     pub(crate) chaos: Option<Rng>,
     /// Delays each of their requests and responses.
     pub(crate) one_way: Duration,
+    /// Delays them further, if this node sends or receives them.
+    pub(crate) distant: BTreeMap<&'static str, Duration>,
+    /// Limits their requests on each link, in bytes per second. Short ones don't wait behind long ones.
+    pub(crate) rate: Option<u32>,
+    /// Until when each link is busy.
+    busy: BTreeMap<(&'static str, String), Instant>,
     /// Delivers each of their requests twice.
     pub(crate) repeats: bool,
     /// If present, gets all their requests.
     pub(crate) tap: Option<Vec<Bytes>>,
+}
+
+impl Network {
+    fn one_way(&self, from: &str, to: &str) -> Duration {
+        self.one_way + [from, to].iter().filter_map(|it| self.distant.get(it)).sum::<Duration>()
+    }
+
+    /// When the last byte of a request leaves.
+    fn transmit(&mut self, link: (&'static str, String), bytes: usize) -> Instant {
+        let Some(rate) = self.rate.filter(|_| bytes > 500) else { return Instant::now() };
+        let busy = self.busy.entry(link).or_insert_with(Instant::now);
+        *busy = Instant::now().max(*busy) + Duration::from_secs(bytes as u64) / rate;
+        *busy
+    }
 }
 
 /// Connects one start of a node to the network.
@@ -81,15 +103,17 @@ pub(super) struct Port {
 impl Port {
     pub(super) async fn send(self, to: String, request: Bytes) -> io::Result<Bytes> {
         let (mut delay_ms, mut fault, mut repeats, mut one_way) = (1, u64::MAX, false, Duration::ZERO);
+        let mut sent = Instant::now();
         if let Some(network) = self.network.upgrade() {
             let mut network = network.lock().unwrap();
             network.tap.iter_mut().for_each(|tap| tap.push(request.clone()));
-            (repeats, one_way) = (network.repeats, network.one_way);
+            (repeats, one_way) = (network.repeats, network.one_way(self.address, &to));
+            sent = network.transmit((self.address, to.clone()), request.len());
             if let Some(rng) = &mut network.chaos {
                 (delay_ms, fault) = (rng.below(20), rng.below(100));
             }
         }
-        sleep_until(Instant::now() + Duration::from_millis(delay_ms).max(one_way)).await;
+        sleep_until(sent + Duration::from_millis(delay_ms).max(one_way)).await;
         let (start, node) = match self.find(&to) {
             Err(error) if error.kind() == io::ErrorKind::TimedOut => std::future::pending().await,
             _ if fault == 0 => return Err(io::ErrorKind::ConnectionReset.into()),
@@ -126,6 +150,7 @@ impl Port {
         if network.isolated.contains(self.address) || network.isolated.contains(to) {
             return Err(io::ErrorKind::TimedOut.into());
         }
-        network.nodes.get(to).cloned().ok_or(io::ErrorKind::ConnectionRefused.into())
+        let is_refused = network.refused.iter().any(|it| *it == (self.address, to));
+        network.nodes.get(to).filter(|_| !is_refused).cloned().ok_or(io::ErrorKind::ConnectionRefused.into())
     }
 }

@@ -1,8 +1,9 @@
 //! What a replica can do, and why not. It travels in CBOR, so later versions can add causes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use synod_replica::internal::fitness::{Ability, Fitness};
 
 /// The number of the default group.
 pub(crate) const DEFAULT_GROUP: u64 = 0;
@@ -76,6 +77,9 @@ pub(crate) struct NodeHealth {
     /// The groups whose replica has given up the leadership because of a slow disk, which hasn't recovered.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) slow: BTreeSet<u64>,
+    /// The last applied entry of each replica that may have more to apply. Only the answer to a poll has these.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) replaying: BTreeMap<u64, u64>,
 }
 
 /// The health of one replica. Each cause says why it can't do that.
@@ -85,6 +89,8 @@ pub(crate) struct Health {
     pub(crate) apply: Option<Cause>,
     pub(crate) restart: Option<Cause>,
     pub(crate) is_slow: bool,
+    /// The last applied entry, unless that is all that the replica knows to be committed.
+    pub(crate) applied: Option<u64>,
 }
 
 impl NodeHealth {
@@ -95,6 +101,7 @@ impl NodeHealth {
             apply: self.stalled.contains(&group).then_some(Cause::Stalled).or(find(&[Cause::Stalled])),
             restart: find(&[Cause::Certificate, Cause::NoHandshake]),
             is_slow: self.slow.contains(&group),
+            applied: self.replaying.get(&group).copied(),
         }
     }
 
@@ -114,6 +121,15 @@ impl Health {
     /// Whether it would also keep the leadership. Only such a replica takes over from a healthy leader.
     pub(crate) fn leads_well(self) -> bool {
         self.can_lead() && !self.is_slow
+    }
+
+    pub(crate) fn fitness(self) -> Fitness {
+        let ability = match (self.apply, self.store) {
+            (Some(_), _) => Ability::Nothing,
+            (None, Some(_)) => Ability::Reads,
+            (None, None) => Ability::Writes,
+        };
+        Fitness { ability, applied: self.applied.unwrap_or(u64::MAX).into(), has_fast_disk: !self.is_slow }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Transfers the leadership of every group that this node leads, before a clean stop and while the node can't store entries.
+//! Transfers the leadership of this node's groups: before a clean stop, while the node can't store entries, and when
+//! a leader is stalled or has a slow disk. Each goes to the best voter that would lead better, if there is one.
 //!
 //! The catalog isn't changed, so this needs no quorum of the default group. It may still name this node as a group's preferred leader, but no
 //! leadership returns to a node that can't lead.
@@ -6,61 +7,74 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::join_all;
-use synod_transport::ids::NodeId;
+use synod_replica::internal::fitness::{Ability, Fitness};
 use tokio::time::{sleep, timeout};
 
 use super::compaction::LocalReplica;
 use super::{DiskUpkeep, ReplicaSet, TICK};
-use crate::base::message::health::{Cause, DEFAULT_GROUP, Health};
+use crate::base::message::health::{Cause, DEFAULT_GROUP};
 use crate::replica::reports::Depth;
-use crate::replica::steering::Steering;
+
+pub(super) async fn before_stop(upkeep: &DiskUpkeep, set: &ReplicaSet) {
+    hand_over(upkeep, set, None, &|_| Some(Fitness::of(Ability::Nothing))).await;
+}
 
 pub(super) async fn while_unable(upkeep: &DiskUpkeep, set: &ReplicaSet) {
     let mut was_unable = false;
     loop {
-        upkeep.tick().await;
+        let has_resigned = tokio::select! {
+            biased;
+            () = set.resigned.notified() => true,
+            () = upkeep.tick() => false,
+        };
         // All replicas of a node share its disk.
         let cause = upkeep.group.changes.health.get().of(DEFAULT_GROUP).store;
-        if cause.is_some() {
-            hand_over(upkeep, set, cause).await;
+        if cause.is_some() || has_resigned {
+            hand_over(upkeep, set, cause, &|it| reason_to_leave(it, cause)).await;
             sleep(TICK).await;
-        } else if was_unable {
+        }
+        if was_unable && cause.is_none() {
             (set.replicas)().iter().for_each(|it| it.stored.has_no_successor.store(false, Relaxed));
         }
         was_unable = cause.is_some();
     }
 }
 
-/// Without a `cause`, the node is stopping. A group that has no successor keeps its leader, and causes no delay.
+/// How well this replica leads, if it wants a successor.
+fn reason_to_leave(replica: &LocalReplica, cause: Option<Cause>) -> Option<Fitness> {
+    let has_resigned = replica.stored.wants_successor.swap(false, Relaxed);
+    if has_resigned && replica.handle.status().stalled.is_some() {
+        return Some(Fitness::of(Ability::Nothing));
+    }
+    let is_slow = has_resigned && replica.view.borrow().standing.has_slow_disk;
+    let slow = is_slow.then_some(Fitness { has_fast_disk: false, ..Fitness::of(Ability::Writes) });
+    cause.map(|_| Fitness::of(Ability::Reads)).or(slow)
+}
+
+/// `cause` says why the node can't store entries. A group that has no successor keeps its leader, and causes no delay.
 ///
 /// All transfers begin at once, because this node refuses the writes of a group until its transfer is done. The failure of a node causes as many
 /// elections at once.
-pub(super) async fn hand_over(upkeep: &DiskUpkeep, set: &ReplicaSet, cause: Option<Cause>) {
+async fn hand_over(
+    upkeep: &DiskUpkeep,
+    set: &ReplicaSet,
+    cause: Option<Cause>,
+    own_fitness: &(dyn Fn(&LocalReplica) -> Option<Fitness> + Sync),
+) {
     let (changes, node) = (&upkeep.group.changes, upkeep.group.identity.id);
-    let mut led = (set.replicas)();
-    led.retain(LocalReplica::leads);
-    let leaders = Vec::from_iter(led.iter().map(|it| changes.steer(it, (set.seats)(it.stored.group))));
-    let nodes = leaders.iter().flat_map(|it| it.seats.nodes_of::<Vec<_>>(&it.seats.successors)).collect();
+    let replicas = (set.replicas)().into_iter().filter_map(|it| Some((own_fitness(&it)?, it)));
+    let led = Vec::from_iter(replicas.filter(|(_, it)| it.leads()));
+    let leaders =
+        Vec::from_iter(led.iter().map(|(own, it)| (*own, changes.steer(it, (set.seats)(it.stored.group)))));
+    let nodes = leaders.iter().flat_map(|(_, it)| it.successor_nodes()).collect();
     // If all disks are slow, the others seem healthy between two of their syncs. And if every quorum has a slow disk, an election only adds syncs.
     let is_slow = cause == Some(Cause::SyncOverdue);
     let reports =
         changes.reports(nodes, if is_slow { Depth::Checkup { committed: 0 } } else { Depth::Quick }).await;
-    let leaving = leaders.iter().filter(|it| !is_slow || it.have_quorum(&reports));
-    // All requests about members and groups wait for the default group, so a stopping leader also tries a voter that lags or answers late.
-    let last_resort = |it: &Steering<'_>| {
-        let may_lead = |id: &NodeId| {
-            changes.peers.reached(*id).is_some()
-                && reports.of(*id, DEFAULT_GROUP).is_none_or(Health::can_lead)
-        };
-        it.seats
-            .successors
-            .iter()
-            .copied()
-            .find(may_lead)
-            .filter(|_| cause.is_none() && it.replica.stored.group == DEFAULT_GROUP)
-    };
-    let successor = |it: &Steering<'_>| it.successor(&reports, cause.is_none()).or_else(|| last_resort(it));
-    let transfers = Vec::from_iter(leaving.filter_map(|it| Some(it.transfer(Some(successor(it)?)))));
+    let leaving = leaders.iter().filter(|(_, it)| !is_slow || it.have_quorum(&reports));
+    let transfers = Vec::from_iter(
+        leaving.filter_map(|(own, it)| Some(it.transfer(Some(it.successor(&reports, *own)?)))),
+    );
     if let Some(cause) = cause.filter(|_| !transfers.is_empty()) {
         tracing::warn!(%node, groups = transfers.len(), "handing over the leadership, because {cause}");
     }
@@ -72,5 +86,5 @@ pub(super) async fn hand_over(upkeep: &DiskUpkeep, set: &ReplicaSet, cause: Opti
         }
         Err(_) => tracing::warn!(%node, "some groups haven't transferred their leadership in time"),
     }
-    led.iter().for_each(|it| it.stored.has_no_successor.store(it.leads(), Relaxed));
+    led.iter().for_each(|(_, it)| it.stored.has_no_successor.store(cause.is_some() && it.leads(), Relaxed));
 }

@@ -195,6 +195,7 @@ async fn factory(
         workers: Some((Workers::new(options.groups.threads), Workers::new(options.groups.snapshot_threads))),
         metered: stores.metered_log(labels(host.identity)),
         alarm: Arc::default(),
+        resigned: Arc::default(),
         clock: Arc::clone(&node.group.changes.clock),
         space: Arc::clone(&node.group.space),
         sources: Arc::clone(&node.group.changes.sources),

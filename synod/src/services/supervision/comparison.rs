@@ -97,6 +97,7 @@ impl Supervised {
             return;
         }
         let nodes = (self.siblings.voters)().into_iter().filter_map(|(id, node)| Some((id, node?))).collect();
+        let successors = successors.into_iter().map(|id| (id, 0)).collect();
         let leader = self.supervisor.node.changes.steer(&self.replica, Seats { nodes, successors });
         if let Err(error) = leader.resign().await {
             tracing::warn!(group = self.group(), "the outvoted replica is still the leader: {error}");

@@ -8,10 +8,8 @@ use synod_transport::ids::NodeId;
 use tokio::time::timeout;
 
 use crate::base::message::ReplicaRequest;
-use crate::base::message::health::{DEFAULT_GROUP, Health};
 use crate::net::rpc::{Request, Response, Router, Rpc, Target};
 use crate::replica::group::DefaultReplica;
-use crate::replica::reports::Depth;
 
 /// Lists the voters of a group: the id of each, and the node that it is on, if any.
 pub(crate) type Voters = Box<dyn Fn() -> Vec<(NodeId, Option<NodeId>)> + Send + Sync>;
@@ -56,25 +54,6 @@ impl Siblings {
             Some((id, response.ok()?))
         };
         join_all(ids.into_iter().map(ask)).await.into_iter().flatten().collect()
-    }
-
-    /// The voters that can lead, if possible without a slow disk, or else those that can apply commands.
-    pub(super) async fn successors(&self) -> Vec<NodeId> {
-        let (voters, group) = ((self.voters)(), self.group.unwrap_or(DEFAULT_GROUP));
-        let others = || {
-            voters
-                .iter()
-                .filter_map(|(id, node)| Some((*id, node.filter(|it| *it != self.node.identity.id)?)))
-        };
-        let reports =
-            self.node.changes.reports(others().map(|(_, node)| node).collect(), Depth::Patient).await;
-        let that = |can: fn(Health) -> bool| {
-            Vec::from_iter(
-                others().filter(|(_, node)| reports.of(*node, group).is_some_and(can)).map(|(id, _)| id),
-            )
-        };
-        let choices = [Health::leads_well, Health::can_lead, |it: Health| it.apply.is_none()];
-        choices.into_iter().map(that).find(|it| !it.is_empty()).unwrap_or_default()
     }
 }
 

@@ -57,8 +57,8 @@ impl<V> Callers<V> {
         self.reads.retain(|_, pending| !pending.deadline.has_passed(now));
     }
 
-    /// Notes what the machine has decided. `committed` is the last entry that this node knows to be committed.
-    pub(super) fn handle<N>(&mut self, event: &Event<N>, committed: LogIndex) {
+    /// Notes what the machine has decided. Entries up to `committed` are committed, and up to `durable` also on this disk.
+    pub(super) fn handle<N>(&mut self, event: &Event<N>, committed: LogIndex, durable: LogIndex) {
         match *event {
             Event::Accepted { tag, term, first, .. } => {
                 if let Some((deadline, reply)) = self.offered.remove(&tag) {
@@ -80,10 +80,11 @@ impl<V> Callers<V> {
                 }
             }
             Event::Role { role, term, .. } => {
-                // Give up on proposals of earlier terms. Another leader decides whether they survive, and this node may never learn the result.
-                self.accepted.retain(|position, _| role == Role::Leader && position.term == term);
+                // Give up on uncommitted proposals of earlier terms. Another leader decides whether they survive, and this node may never learn the result.
+                self.accepted
+                    .retain(|at, _| at.index <= committed || role == Role::Leader && at.term == term);
                 for PendingRead { verdict, .. } in self.reads.values_mut() {
-                    if verdict.as_ref().is_none_or(|it| it.as_ref().is_ok_and(|index| *index > committed)) {
+                    if verdict.as_ref().is_none_or(|it| it.as_ref().is_ok_and(|index| *index > durable)) {
                         *verdict = Some(Err(CallError::LeaderChanged));
                     }
                 }
@@ -98,6 +99,10 @@ impl<V> Callers<V> {
 
     /// Answers everyone whose outcome is known. The service contains all entries up to `applied`.
     pub(super) fn answer(&mut self, service: &V, applied: LogIndex) {
+        // Another leader's entry has replaced these, or a snapshot has skipped them.
+        while let Some(lost) = self.accepted.first_entry().filter(|it| it.key().index <= applied) {
+            lost.remove();
+        }
         self.decided.drain(..).for_each(|(caller, outcome)| answer(&caller, outcome));
         let is_due = |verdict: &Result<LogIndex, _>| !verdict.as_ref().is_ok_and(|index| *index > applied);
         let due = self.reads.iter().filter(|(_, pending)| pending.verdict.as_ref().is_some_and(is_due));

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use synod_transport::host::internal::{Mismatch, check_stores, unsaved};
+use synod_transport::host::internal::{Mismatch, check_stores, last_applied, unsaved};
 use synod_transport::host::saving::{restore, save};
 use synod_transport::host::{Host, encode_chunk};
 use synod_transport::ids::{LogIndex, NodeId, Position};
@@ -17,8 +17,9 @@ use synod_transport::store::{LogStore, LogSummary, SnapshotMeta, SnapshotStore, 
 use synod_transport::wire::Writer;
 
 use super::pacing::Pacing;
-use crate::error::NodeError;
+use crate::error::{CallError, NodeError};
 use crate::options::Options;
+use crate::shared::{SnapshotReply, answer};
 
 /// A peer that has asked for a chunk within this time still needs the rest.
 const SENDING: Duration = Duration::from_secs(5);
@@ -42,6 +43,9 @@ pub(super) struct Snapshots {
     last_sent: Option<Instant>,
     pacing: Pacing,
     pub(super) error: Option<StoreError>,
+    /// Those who wait for a snapshot, and what the end of the round tells them.
+    pub(super) callers: Vec<SnapshotReply>,
+    decided: Vec<(SnapshotReply, Result<LogIndex, CallError>)>,
 }
 
 impl Snapshots {
@@ -106,9 +110,25 @@ impl Snapshots {
                 return Ok(Some(report));
             }
         }
-        let Some(at) = self.last_applied.filter(|_| self.is_due(options)) else { return Ok(None) };
-        let configuration = host.machine().configuration_at(at.index);
-        Ok(self.take(SnapshotMeta { at, configuration, ..SnapshotMeta::default() }, service))
+        let is_wanted = !self.callers.is_empty() && host.applied() > self.index();
+        let due = self.last_applied.filter(|_| self.is_due(options));
+        let report = due.or_else(|| is_wanted.then(|| last_applied(host))).and_then(|at| {
+            let configuration = host.machine().configuration_at(at.index);
+            self.take(SnapshotMeta { at, configuration, ..SnapshotMeta::default() }, service)
+        });
+        for caller in std::mem::take(&mut self.callers) {
+            let outcome = match self.error.clone().filter(|_| is_wanted) {
+                _ if self.store.is_none() => Err(CallError::Unsupported),
+                Some(error) => Err(CallError::Snapshot(error)),
+                None => Ok(self.index()),
+            };
+            self.decided.push((caller, outcome));
+        }
+        Ok(report)
+    }
+
+    pub(super) fn answer(&mut self) {
+        self.decided.drain(..).for_each(|(caller, outcome)| answer(&caller, outcome));
     }
 
     /// The frame for a message that carries a chunk, unless the chunk is still on its way, or its snapshot has been replaced or can't be read.

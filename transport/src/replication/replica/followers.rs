@@ -281,16 +281,18 @@ impl Followers {
         answered.fold(NodeSet::EMPTY, |set, (slot, _)| set.with(slot))
     }
 
-    /// The members that lag by at most one message and have the latest configuration, which they need in order to vote.
+    /// The members whose votes wouldn't hold a quorum back: they lack at most one message of what is committed,
+    /// or only entries that are on their way. They also have the latest configuration, which they need to vote.
     pub fn caught_up<H: ConfigurationHistory>(&self, replica: &Replica<H>, config: &Config) -> NodeSet {
         let latest = replica.latest_configuration().unwrap_or_default().index;
-        let is_close = |matched: LogIndex| {
-            matched >= latest
-                && replica.log.last().index.since(matched) <= u64::from(config.max_batch)
-                && replica.log.bytes_since(matched) <= config.max_batch_bytes
+        let has_caught_up = |slot: usize, matched: LogIndex| {
+            let is_close = replica.commit.since(matched) <= u64::from(config.max_batch)
+                && replica.log.bytes_between(matched, replica.commit) <= config.max_batch_bytes;
+            let is_streaming = self.peers.get(slot).is_some_and(|it| it.flow == Flow::Stream);
+            matched >= latest && (is_close || is_streaming && !self.lacks(slot, replica))
         };
-        let close = self.matched.iter().enumerate().filter(|(_, matched)| is_close(**matched));
-        close.map(|(slot, _)| slot).chain(self.own).fold(NodeSet::EMPTY, NodeSet::with)
+        let found = self.matched.iter().enumerate().filter(|(slot, matched)| has_caught_up(*slot, **matched));
+        found.map(|(slot, _)| slot).chain(self.own).fold(NodeSet::EMPTY, NodeSet::with)
     }
 
     /// Checks what must be true after every step of a leader with this term. O(members).

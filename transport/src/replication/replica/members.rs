@@ -6,19 +6,13 @@ use super::log::Replica;
 use super::snapshots::{check_term, stored_members};
 use crate::ids::{LogIndex, NodeId, Position, Tag, Term};
 use crate::machine::{Effects, Event, Fatal, Refusal};
-use crate::quorum::{ConfigurationHistory, QuorumSystem, Situation};
+use crate::quorum::{ConfigurationHistory, QuorumSystem};
 use crate::replication::{Config, News, RestoreError};
 use crate::store::{LogSummary, SnapshotMeta};
 use crate::time::Instant;
 
 /// How many election timeouts a former leader waits for the end of its change: enough for two elections.
 const CHANGE_TIMEOUTS: u32 = 4;
-
-/// The candidate with the next id after `own`, or else the lowest. If several nodes resign in turn, this
-/// rotation reaches every candidate.
-pub fn next_leader(own: NodeId, candidates: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
-    candidates.into_iter().filter(|id| *id != own).min_by_key(|id| (*id < own, *id))
-}
 
 /// A [`Replica`] with what it still has to learn about its members. That type is released, and can't get
 /// further fields.
@@ -31,6 +25,8 @@ pub struct Participant<H> {
     pub owes_campaign: bool,
     /// The request for a change that a later leader has to complete, and when to stop waiting for that.
     pub handed_over: Option<(Tag, Instant)>,
+    /// Whether the leader wants a successor. `None` unless the stack chooses those.
+    resignation: Option<bool>,
 }
 
 impl<H> Deref for Participant<H> {
@@ -57,7 +53,13 @@ impl<H: ConfigurationHistory> Participant<H> {
             && history.at(stored.base.index).map_or(is_joining, |(at, _)| at == Position::ZERO)
             && stored.configurations.iter().all(|(at, _)| at.index > stored.base.index);
         let replica = Replica::restore(config, history, stored)?;
-        Ok(Self { replica, lacks_snapshot_members, owes_campaign: false, handed_over: None })
+        Ok(Self {
+            replica,
+            lacks_snapshot_members,
+            owes_campaign: false,
+            handed_over: None,
+            resignation: None,
+        })
     }
 
     /// Whether only a snapshot that the driver has yet to report has the members. No quorum counts till then.
@@ -126,10 +128,15 @@ impl<H: ConfigurationHistory> Participant<H> {
         Ok(())
     }
 
-    /// The live, caught-up voter to which a resigning leader transfers its leadership.
-    pub fn next_leader(&self, now: &Situation) -> Option<NodeId> {
-        let ready = now.live.and(now.caught_up).and(self.history.quorum().voters());
-        next_leader(now.leader, ready.slots().filter_map(|slot| self.history.members().id(slot)))
+    /// Call it if the leader's disk is too slow. Returns whether the protocol has to hand over itself.
+    pub fn resign(&mut self) -> bool {
+        self.resignation = self.resignation.and(Some(true));
+        self.resignation.is_none()
+    }
+
+    /// See [`ReplicatedLog::take_resignation`](crate::replication::ReplicatedLog::take_resignation).
+    pub fn take_resignation(&mut self) -> bool {
+        self.resignation.replace(false) == Some(true)
     }
 
     /// The end of the log, and how far it is committed and durable.

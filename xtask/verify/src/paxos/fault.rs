@@ -221,7 +221,7 @@ synod_plant::faults! {
 
     /// A leader without a vote asks successors forever, although they are down.
     LearnerWaitsForever = "learner-waits-forever" breaks "liveness"
-        edit("log::members::end_late_transfer", "!self.replica.history.may_campaign(self.config.id)", "false");
+        edit("log::members::continue_handover", "!self.replica.history.may_campaign(self.config.id)", "false");
 
     /// A leader's reads count answers to earlier heartbeats.
     OldHeartbeats = "old-heartbeats" breaks "read freshness"

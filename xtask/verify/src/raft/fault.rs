@@ -147,7 +147,7 @@ synod_plant::faults! {
     /// A leader goes on after it has committed its own demotion (thesis, section 4.2.2).
     LearnerKeepsLeading = "learner-keeps-leading" breaks "leader votes"
         edit("members::continue_change", "!self.replica.history.may_campaign(self.config.id)", "false")
-        edit("transfer::end_late_transfer", "!self.replica.history.may_campaign(self.config.id)", "false");
+        edit("transfer::continue_handover", "!self.replica.history.may_campaign(self.config.id)", "false");
     /// A leader probes again and again for an entry that it has purged (raft_l03).
     ProbeForPurgedEntry = "probe-for-purged-entry" breaks "liveness"
         edit("replica::log::last_common", "entry.index < self.log.base().index", "false");

@@ -14,7 +14,6 @@ use super::host::GroupHost;
 use super::replica::GroupReplica;
 use super::seats::seats;
 use crate::base::error::OperationError;
-use crate::base::message::health::Health;
 use crate::replica::reports::Depth;
 use crate::services::groups::catalog::{Assignment, CatalogEntry, Change, Key};
 use crate::services::groups::info::ReplicaState;
@@ -153,9 +152,8 @@ async fn should_lead(
         && replica.elected_at.borrow().elapsed() >= host.election_timeout * TENURE_TIMEOUTS
         && replica.local.view.borrow().caught_up().contains(&id(record.leader));
     let Some(node) = node.filter(|_| is_ready) else { return false };
-    changes
-        .reports([node].into(), Depth::Recent)
-        .await
-        .of(node, replica.key.group())
-        .is_some_and(Health::leads_well)
+    let health = changes.reports([node].into(), Depth::Recent).await.of(node, replica.key.group());
+    health.is_some_and(|it| {
+        it.leads_well() && replica.local.view.borrow().is_ready(id(record.leader), it.fitness())
+    })
 }

@@ -14,7 +14,11 @@ pub(super) fn seats(host: &GroupHost, catalog: &Catalog, group: u64) -> Seats {
     let replicas = catalog.groups.get(&group).into_iter().flat_map(|it| &it.replicas);
     Seats {
         nodes: replicas.filter_map(|it| Some((id(it.member), NodeId::new(catalog.node_of(it)?)))).collect(),
-        successors: successors(host, catalog, group).into_iter().map(|(member, _)| id(member)).collect(),
+        successors: successors(host, catalog, group)
+            .into_iter()
+            .map(|(member, _)| id(member))
+            .zip(0..)
+            .collect(),
     }
 }
 

@@ -202,6 +202,7 @@ pub(super) fn replica_set(host: &Arc<GroupHost>, factory: &Factory) -> ReplicaSe
         shared: factory.stores.scrubber(),
         replicas: Box::new(move || host.replicas().values().map(|replica| replica.local.clone()).collect()),
         alarm: Arc::clone(&factory.common.alarm),
+        resigned: Arc::clone(&factory.common.resigned),
     }
 }
 
