@@ -274,9 +274,11 @@ impl<M: Machine, S: LogStore> Host<M, S> {
 
     /// Appends the next entries to apply to `out`, about `max_bytes` at a time, and returns whether there were any. They count
     /// as applied from now on. A service should apply only those of kind [`EntryKind::Command`](crate::log::EntryKind::Command).
+    ///
+    /// There are none while the store [loads](LogStore::prefetch) them. It wakes the task when it is done.
     pub fn take_committed(&mut self, max_bytes: usize, out: &mut Vec<Entry>) -> Result<bool, HostError> {
         let through = self.effects.apply_through;
-        if through <= self.applied {
+        if through <= self.applied || !self.store.prefetch(self.applied.next(), through, max_bytes) {
             return Ok(false);
         }
         let before = out.len();
@@ -297,7 +299,7 @@ impl<M: Machine, S: LogStore> Host<M, S> {
         mut each: impl FnMut(EntryRef<'_>),
     ) -> Result<bool, HostError> {
         let (before, through) = (self.applied, self.effects.apply_through);
-        if through <= before {
+        if through <= before || !self.store.prefetch(before.next(), through, max_bytes) {
             return Ok(false);
         }
         let applied = &mut self.applied;

@@ -13,8 +13,7 @@
 //! A batch truncates the log, appends entries, replaces the hard state and purges old entries, in this order. After a crash,
 //! the store contains all batches up to some point, and each of them completely. A [`CellStore`] also keeps state by key.
 //!
-//! The types prevent accidents. A sealed message cannot be read without a receipt, and a receipt needs a call of
-//! `Receipt::attest`:
+//! The types prevent accidents. A sealed message needs a receipt, and a receipt needs `Receipt::attest`:
 //!
 //! ```compile_fail
 //! # use synod_transport::store::Sealed;
@@ -48,8 +47,7 @@ pub use snapshot::{SnapshotMeta, SnapshotStore};
 #[cfg(feature = "memory")]
 pub use {mem::MemLogStore, snapshot::MemSnapshotStore, state::MemStateStore};
 
-/// A protocol's small durable state, such as Raft's term and vote. The store does not interpret it and always replaces it
-/// completely.
+/// A protocol's small durable state, such as Raft's term and vote. A store replaces it as one opaque value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HardState {
     bytes: [u8; Self::MAX],
@@ -76,8 +74,7 @@ impl HardState {
     pub fn from_array<const N: usize>(encoded: [u8; N]) -> Self {
         const { assert!(N <= Self::MAX) };
         let mut bytes = [0; Self::MAX];
-        let (head, _) = bytes.split_at_mut(N);
-        head.copy_from_slice(&encoded);
+        bytes.split_at_mut(N).0.copy_from_slice(&encoded);
         #[expect(clippy::cast_possible_truncation, reason = "N is at most 48")]
         Self { bytes, len: N as u8 }
     }
@@ -135,8 +132,7 @@ pub struct Write {
     pub append: Option<Append>,
     /// Then replace the hard state.
     pub hard_state: Option<HardState>,
-    /// Finally, remove this entry and all earlier ones, because a snapshot includes them. If the log does not contain this
-    /// entry, it is emptied and continues after it.
+    /// Finally, purge up to this entry, which a snapshot includes. See [`Batch::purge_through`].
     pub purge_through: Option<Position>,
 }
 
@@ -299,8 +295,7 @@ pub struct StoredRun {
     pub term: Term,
     /// The number of entries; never zero.
     pub count: u32,
-    /// The length of all payloads. Entries of one term are split into runs of about 64 KiB, so that a protocol knows how
-    /// large each part of the log is.
+    /// The length of all payloads. A run ends at about 64 KiB, so that the size of each part of the log is known.
     pub bytes: u32,
 }
 
@@ -337,7 +332,7 @@ impl LogSummary {
         self.configurations.retain(|(at, _)| at.index < from);
     }
 
-    /// Removes this entry and all earlier ones, as [`Write::purge_through`] describes.
+    /// Removes this entry and all earlier ones, as [`Batch::purge_through`] describes.
     pub fn purge(&mut self, through: Position) {
         let mut surplus = through.index.since(self.base.index);
         if surplus == 0 {
@@ -428,8 +423,7 @@ pub trait LogStore {
     /// Returns a receipt if more writes have become durable since the last one. Otherwise the task is woken when that happens.
     fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>>;
 
-    /// Appends the entries `first..=last` to `out`. It stops before the payloads exceed `max_bytes`, but always reads at least
-    /// one entry.
+    /// Appends the entries `first..=last` to `out`: at least one, and then while the payloads fit `max_bytes`.
     fn read(
         &self,
         first: LogIndex,
@@ -438,8 +432,7 @@ pub trait LogStore {
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError>;
 
-    /// Like [`LogStore::read`], but passes each entry by reference. Stores that keep entries in memory should replace the
-    /// default implementation, which copies them first.
+    /// Like [`LogStore::read`], but by reference. The default copies first, which a store in memory should avoid.
     fn visit(
         &self,
         first: LogIndex,
@@ -451,6 +444,12 @@ pub trait LogStore {
         self.read(first, last, max_bytes, &mut entries)?;
         entries.iter().for_each(|entry| each(entry.into()));
         Ok(())
+    }
+
+    /// Whether [`LogStore::read`] would return without waiting for a slow device. If not, the store loads the
+    /// entries in the background, and wakes the task that polls for receipts. A wrapper should forward this.
+    fn prefetch(&mut self, _first: LogIndex, _last: LogIndex, _max_bytes: usize) -> bool {
+        true
     }
 
     /// Returns a probe for the store's files. The default suits a store without files. A wrapper should return the probe of its inner store.
@@ -492,6 +491,9 @@ macro_rules! forward_log_store {
             ) -> Result<(), StoreError> {
                 (**self).visit(first, last, max_bytes, each)
             }
+            fn prefetch(&mut self, first: LogIndex, last: LogIndex, max_bytes: usize) -> bool {
+                (**self).prefetch(first, last, max_bytes)
+            }
             fn file_probe(&self) -> Option<FileProbe> {
                 (**self).file_probe()
             }
@@ -506,8 +508,7 @@ pub trait StateStore {
     /// The current value, if there is one.
     fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError>;
 
-    /// Replaces a value. Once this returns, the value is durable. If it fails, the store contains either the old value or the
-    /// new one.
+    /// Replaces a value, which is durable once this returns. After an error, the old or the new value is stored.
     fn set(&mut self, name: &str, value: &[u8]) -> Result<(), StoreError>;
 }
 

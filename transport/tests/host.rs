@@ -32,12 +32,14 @@ fn sender(log: &mut Log, input: &Cue<'_>, effects: &mut Effects<Note>) {
     }
 }
 
-/// Counts the entries that are read, and can simulate damage.
+/// Counts the entries that are read, and can simulate damage and slow reads.
 #[derive(Default)]
 struct Watched {
     inner: MemLogStore,
     read: Cell<usize>,
     damaged: Cell<bool>,
+    /// The entries up to this one are being loaded.
+    loading: u64,
 }
 
 impl LogStore for Watched {
@@ -67,6 +69,9 @@ impl LogStore for Watched {
         self.inner.read(first, last, max_bytes, out)?;
         self.read.set(self.read.get() + out.len() - before);
         Ok(())
+    }
+    fn prefetch(&mut self, first: LogIndex, _: LogIndex, _: usize) -> bool {
+        first.get() > self.loading
     }
 }
 
@@ -141,6 +146,40 @@ fn only_equal_messages_share_a_frame() {
         assert_eq!(received, Vec::from_iter(expected));
         assert!(reads.is_none_or(|reads| host.store().read.get() == reads * 100));
     }
+}
+
+/// Queues a message for each peer and index, with that one entry. Returns what leaves the host then.
+fn exchange(host: &mut Host<Puppet, Watched>, messages: &[(u64, u64)]) -> Vec<(u64, u64)> {
+    for &(peer, index) in messages {
+        let after = Position::new(1, index - 1);
+        let message = Move(Span { after, runs: Runs::one(Term::new(1), 1) }, 0);
+        host.deliver(Instant::ZERO, NodeId::new(peer), message, &mut Vec::new()).unwrap();
+    }
+    let _ = host.poll_durable(Instant::ZERO, &mut Context::from_waker(std::task::Waker::noop()));
+    let mut sent = Vec::new();
+    host.drain_frames(usize::MAX, |to, _, frame| {
+        let message: Note = decode(frame.join(), &mut Vec::new()).unwrap();
+        sent.push((to.get(), message.span().unwrap().first().get()));
+    });
+    sent
+}
+
+#[test]
+fn entries_that_are_being_loaded_delay_only_their_peer_and_keep_their_order() {
+    let mut host = host_with_entries_of(20);
+    frame_lengths(&mut host, usize::MAX);
+    host.store_mut().loading = 10;
+    assert_eq!(exchange(&mut host, &[(2, 10), (3, 11), (2, 11), (4, 11)]), [(3, 11), (4, 11)]);
+    assert_eq!(exchange(&mut host, &[(2, 12), (3, 12)]), [(3, 12)]);
+    assert!(host.has_outgoing());
+    host.store_mut().loading = 0;
+    assert_eq!(exchange(&mut host, &[(2, 13)]), [(2, 10), (2, 11), (2, 12), (2, 13)]);
+
+    host.store_mut().loading = 10;
+    let many = Vec::from_iter((10..1000).map(|index| (2, index)));
+    assert_eq!(exchange(&mut host, &many), []);
+    host.store_mut().loading = 0;
+    assert_eq!(exchange(&mut host, &[]), many[..256], "the rest was dropped");
 }
 
 #[test]

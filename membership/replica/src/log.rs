@@ -6,11 +6,13 @@
 //!
 //! ```text
 //!  driver ──submit──▶ ThreadedLog ──all waiting batches──▶ thread ──one transaction──▶ BlockingLog
-//!         ◀──read──── recent entries ◀───older entries──── thread ◀───────────────────
+//!         ◀──read──── recent entries, and pages of older ones ◀── thread ◀──read ahead──
 //! ```
 
 mod blocking;
+mod pages;
 mod record;
+mod sizes;
 mod table;
 mod window;
 mod worker;
@@ -25,12 +27,14 @@ use synod_transport::log::Entry;
 use synod_transport::store::{Batch, FileProbe, LogStore, LogSummary, Receipt, StoreError};
 
 pub use blocking::{BlockingLog, LogError};
+use pages::{LARGEST_BYTES, Pages};
 use record::Header;
 use table::Change;
 use window::{Window, cost_bytes};
 use worker::Worker;
 
 /// How much memory a [`ThreadedLog`] uses. Each entry counts with its payload and about 64 bytes.
+/// While older entries than the recent ones are being read, it uses up to about 48 MiB more.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct LogOptions {
@@ -53,8 +57,9 @@ impl Default for LogOptions {
 /// A [`LogStore`] that runs a [`BlockingLog`] on a thread of its own. It needs no async runtime.
 ///
 /// - The batches that arrive during one transaction form the next one.
-/// - Reading [recent entries](LogOptions::recent_bytes) never waits. Reading older ones waits for the
-///   database, and so for the transaction in progress.
+/// - [Recent entries](LogOptions::recent_bytes) are in memory. Older ones are [read ahead](LogStore::prefetch)
+///   in pages of up to 8 MiB, so that a driver never waits for the database.
+/// - Writes go first. One waits for at most one page, and slow reads get a quarter of the thread's time.
 /// - Every error or panic of the database is [`StoreError::Fatal`], and nothing is written after it.
 /// - Dropping the log waits until the submitted batches are written and the database is dropped.
 pub struct ThreadedLog {
@@ -63,6 +68,7 @@ pub struct ThreadedLog {
     last: LogIndex,
     /// Invariant: all earlier entries of the log are in the database, and no batch in flight changes them.
     window: Window,
+    pages: Pages,
     /// The size of each batch without a receipt.
     in_flight: VecDeque<(WriteId, usize)>,
     in_flight_bytes: usize,
@@ -91,6 +97,7 @@ impl ThreadedLog {
             last: opened.summary.last().index,
             summary: opened.summary,
             window: opened.window,
+            pages: Pages::default(),
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             submitted: WriteId::ZERO,
@@ -106,8 +113,7 @@ impl ThreadedLog {
         let Batch { id, truncate_from, append, hard_state, purge_through } = batch;
         if let Some(from) = truncate_from {
             self.summary.truncate(from);
-            self.last = from.previous();
-            self.window.keep(self.summary.base.index, self.last);
+            self.shorten(from.previous());
         }
         let kept = self.last;
         for entry in append.iter() {
@@ -118,11 +124,37 @@ impl ThreadedLog {
         self.summary.hard_state = hard_state.or(self.summary.hard_state);
         if let Some(through) = purge_through {
             self.summary.purge(through);
-            self.last = self.summary.last().index;
-            self.window.keep(self.summary.base.index, self.last);
+            self.shorten(self.summary.last().index);
         }
         let header = Header { base: self.summary.base, last: self.last, hard_state: self.summary.hard_state };
         Change::new(kept, std::mem::take(append), header)
+    }
+
+    /// Forgets the entries that a truncation or a purge has removed.
+    fn shorten(&mut self, last: LogIndex) {
+        self.last = last;
+        self.window.keep(self.summary.base.index, last);
+        self.pages.keep(self.summary.base.index, last);
+    }
+
+    fn contains(&self, first: LogIndex, last: LogIndex) -> bool {
+        self.summary.base.index < first && first <= last && last <= self.last
+    }
+
+    /// Where the recent entries begin.
+    fn recent(&self) -> LogIndex {
+        self.window.first().unwrap_or(self.last.next())
+    }
+
+    /// Takes the page that the thread has fetched, and asks for the next.
+    fn turn_pages(&mut self) {
+        if let Some((entries, took)) = self.pages.is_fetching().then(|| self.worker.take_fetched()).flatten()
+        {
+            self.pages.fetched(entries, took);
+        }
+        if let Some(indexes) = self.pages.next_fetch(&self.summary, self.recent()) {
+            self.worker.fetch(indexes);
+        }
     }
 
     /// Estimates the entry at which the payloads from `first` on exceed `max_bytes`.
@@ -169,10 +201,15 @@ impl LogStore for ThreadedLog {
     }
 
     fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>> {
-        self.reported = ready!(self.worker.poll(self.reported, cx.waker()))?;
+        let durable = self.worker.poll(self.reported, cx.waker());
+        self.pages.free_idle();
+        self.turn_pages();
+        self.reported = ready!(durable)?;
         let durable = self.in_flight.partition_point(|(id, _)| *id <= self.reported);
         self.in_flight_bytes -= self.in_flight.drain(..durable).map(|(_, bytes)| bytes).sum::<usize>();
-        self.window.evict(self.reported, self.options.recent_bytes);
+        // If the window moved on during each fetch, a follower would never reach it.
+        let extra_bytes = if self.pages.lead_to(self.recent()) { 2 * LARGEST_BYTES } else { 0 };
+        self.window.evict(self.reported, self.options.recent_bytes.saturating_add(extra_bytes));
         Poll::Ready(Ok(Receipt::attest(self.reported)))
     }
 
@@ -183,19 +220,23 @@ impl LogStore for ThreadedLog {
         max_bytes: usize,
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError> {
-        if first > last || first <= self.summary.base.index || last > self.last {
+        if !self.contains(first, last) {
             return Err(StoreError::Missing { first, last });
         }
         let (mut found, mut bytes) = (Vec::new(), 0usize);
         let mut take = |entry: Entry| {
             bytes = bytes.saturating_add(entry.payload.len());
-            let fits = found.is_empty() || bytes <= max_bytes;
-            found.extend(fits.then_some(entry));
-            fits
+            found.extend((found.is_empty() || bytes <= max_bytes).then_some(entry));
+            bytes <= max_bytes
         };
-        let last_old = self.window.first().map_or(last, |recent| last.min(recent.previous()));
+        let last_old = last.min(self.recent().previous());
         let (mut next, mut fits) = (first, true);
         while fits && next <= last_old {
+            if let Some(entries) = self.pages.range(next, last_old) {
+                fits = entries.iter().cloned().all(&mut take);
+                next = next.plus(entries.len() as u64);
+                continue;
+            }
             let end = self.page_end(next, max_bytes).min(last_old);
             fits = self.worker.read(next, end)?.into_iter().all(&mut take);
             next = end.next();
@@ -205,6 +246,17 @@ impl LogStore for ThreadedLog {
         }
         out.append(&mut found);
         Ok(())
+    }
+
+    fn prefetch(&mut self, first: LogIndex, last: LogIndex, max_bytes: usize) -> bool {
+        let recent = self.recent();
+        if first >= recent || !self.contains(first, last) || self.worker.check().is_err() {
+            return true;
+        }
+        self.turn_pages();
+        let is_ready = self.pages.request(first, last.min(recent.previous()), max_bytes);
+        self.turn_pages();
+        is_ready
     }
 
     fn file_probe(&self) -> Option<FileProbe> {

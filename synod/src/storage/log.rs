@@ -160,6 +160,10 @@ impl LogStore for Log {
         self.store.read(first, last, max_bytes, out).map_err(|error| self.integrity.soften(error, first))
     }
 
+    fn prefetch(&mut self, first: LogIndex, last: LogIndex, max_bytes: usize) -> bool {
+        self.store.prefetch(first, last, max_bytes)
+    }
+
     fn visit(
         &self,
         first: LogIndex,

@@ -1,5 +1,7 @@
 //! How messages leave a [`Host`].
 
+use std::collections::BTreeMap;
+
 use super::frames::{SHARED_BYTES, attach, begins, encode, fitting, frame};
 use super::{Host, HostError, move_all};
 use crate::ids::NodeId;
@@ -8,6 +10,9 @@ use crate::machine::{Machine, Message as _, Outgoing};
 use crate::net::{Class, Frame};
 use crate::store::{LogStore, StoreError};
 use crate::wire::Writer;
+
+/// How many messages for one peer may wait for the store. Later ones are dropped, and the protocol repeats them.
+const MAX_HELD: usize = 256;
 
 impl<M: Machine, S: LogStore> Host<M, S> {
     /// Takes the messages that can be sent now, oldest first. Add their entries with [`Host::attach`]. To get complete
@@ -45,6 +50,9 @@ impl<M: Machine, S: LogStore> Host<M, S> {
     /// A message with many entries is split into several frames. Each contains the message's own fields and at least one
     /// entry. A frame exceeds the limit only if these alone do.
     ///
+    /// A message stays in the outbox while the store [loads](LogStore::prefetch) its entries, and so do later ones
+    /// of its class for the same peer. Call this again when the store wakes the task.
+    ///
     /// If the store fails to read the entries, the host stops and [`Host::failed`] returns the error.
     pub fn drain_frames(&mut self, max_bytes: usize, mut send: impl FnMut(NodeId, Class, Frame)) {
         self.send_proposed();
@@ -56,22 +64,30 @@ impl<M: Machine, S: LogStore> Host<M, S> {
         }
         let mut outbox = core::mem::take(&mut self.outbox);
         let sent = self.send_all(&mut outbox, max_bytes, &mut send);
+        move_all(&mut self.outbox, &mut outbox);
         self.outbox = outbox;
         if let Err(error) = sent {
             self.fail(error.into());
         }
     }
 
+    /// Puts the messages that have to wait into the host's own outbox.
     fn send_all(
         &mut self,
         outbox: &mut Vec<Outgoing<M::Message>>,
         max_bytes: usize,
         send: &mut impl FnMut(NodeId, Class, Frame),
     ) -> Result<(), StoreError> {
-        let mut outbox = outbox.drain(..).peekable();
+        let (mut outbox, mut held) = (outbox.drain(..).peekable(), BTreeMap::new());
         while let Some(Outgoing { to, message }) = outbox.next() {
             if message.chunk().is_some() {
                 self.chunks.push(Outgoing { to, message });
+                continue;
+            }
+            // A message that overtakes another would be refused, and the leader would take that for a loss.
+            if let Some(count) = held.get_mut(&(to, message.class())) {
+                *count += 1;
+                self.outbox.extend((*count <= MAX_HELD).then_some(Outgoing { to, message }));
                 continue;
             }
             let (mut next, mut is_whole) = (Some(message), true);
@@ -82,6 +98,11 @@ impl<M: Machine, S: LogStore> Host<M, S> {
                     send(to, class, encode(&message, &[], &mut self.writer));
                     break;
                 };
+                if !self.store.prefetch(span.first(), span.last().index, max_bytes) {
+                    held.insert((to, class), 1);
+                    self.outbox.push(Outgoing { to, message });
+                    break;
+                }
                 if !attach(&self.store, &span, max_bytes, &mut self.attached)? {
                     break;
                 }
@@ -98,6 +119,7 @@ impl<M: Machine, S: LogStore> Host<M, S> {
                 let mut is_same = |other: &Outgoing<M::Message>| {
                     is_whole
                         && other.message.span() == Some(&span)
+                        && !held.contains_key(&(other.to, class))
                         && begins(&frame, &other.message, &mut self.writer)
                 };
                 let mut to = (to, class);

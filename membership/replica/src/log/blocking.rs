@@ -14,7 +14,8 @@ pub type LogError = Box<dyn std::error::Error + Send + Sync>;
 /// that keeps a second process out.
 ///
 /// All methods run on the log's thread. They may block, but must not wait for the runtime that runs the
-/// replica, because the replica sometimes waits for them.
+/// replica, because the replica sometimes waits for them. A write waits for the read in progress, so a read
+/// should take well under the election timeout.
 ///
 /// ```
 /// use std::{collections::BTreeMap, ops::Range};

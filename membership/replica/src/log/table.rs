@@ -1,5 +1,7 @@
 //! Maps a log to the user's table, and checks everything that comes back.
 
+use std::ops::RangeInclusive;
+
 use synod_transport::ids::LogIndex;
 use synod_transport::log::Entry;
 
@@ -82,6 +84,11 @@ impl<'a> Table<'a> {
             }
         }
         Ok(entries)
+    }
+
+    /// Like [`read`](Self::read), but skips the entries that have been removed since the request.
+    pub(super) fn fetch(&mut self, indexes: &RangeInclusive<LogIndex>) -> Result<Vec<Entry>, LogError> {
+        self.read(self.header.base.index.next().max(*indexes.start()), self.header.last.min(*indexes.end()))
     }
 
     pub(super) fn write(&mut self, Change { kept, append, header }: Change) -> Result<(), LogError> {

@@ -5,6 +5,9 @@ use std::collections::VecDeque;
 use synod_transport::ids::{LogIndex, WriteId};
 use synod_transport::log::Entry;
 
+/// What an entry takes in memory besides its payload.
+pub(super) const OVERHEAD_BYTES: usize = size_of::<(WriteId, Entry)>();
+
 #[derive(Default)]
 pub(super) struct Window {
     /// Consecutive entries, each with the write that appended it.
@@ -47,5 +50,5 @@ impl Window {
 }
 
 pub(super) fn cost_bytes(entry: &Entry) -> usize {
-    entry.payload.len() + size_of::<(WriteId, Entry)>()
+    entry.payload.len() + OVERHEAD_BYTES
 }

@@ -1,18 +1,24 @@
 //! The thread that owns the user's database. It reads too, because some clients panic on an async task.
 
+use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use synod_transport::ids::{LogIndex, WriteId};
 use synod_transport::log::Entry;
 use synod_transport::store::{FileProbe, LogSummary, StoreError};
 
 use super::blocking::{BlockingLog, LogError};
+use super::pages::SHORT;
 use super::table::{Change, Table};
 use super::window::Window;
+
+/// Limits the effect of a single hiccup, or of a process that was paused.
+const LONGEST_REST: Duration = Duration::from_secs(3);
 
 pub(super) struct Worker {
     /// Bounded by the log's limit on bytes in flight. It is dropped before the thread, which then ends.
@@ -31,7 +37,10 @@ pub(super) struct Opened {
 
 enum Job {
     Write(WriteId, Change),
+    /// The caller waits, so this comes first.
     Read(LogIndex, LogIndex, Sender<Vec<Entry>>),
+    /// Comes after the writes. There is only one at a time.
+    Fetch(RangeInclusive<LogIndex>),
 }
 
 #[derive(Default)]
@@ -40,6 +49,8 @@ struct Shared(Mutex<Progress>);
 #[derive(Default)]
 struct Progress {
     durable: WriteId,
+    /// The result of a fetch, and how long it took.
+    fetched: Option<(Vec<Entry>, Duration)>,
     /// Invariant: it is set before the thread drops a job that it hasn't done.
     failure: Option<StoreError>,
     waker: Option<Waker>,
@@ -81,6 +92,15 @@ impl Worker {
         entries.recv().map_err(|_| self.failure())
     }
 
+    pub(super) fn fetch(&self, indexes: RangeInclusive<LogIndex>) {
+        // If the thread has just failed, the next poll reports that.
+        let _ = self.jobs.send(Job::Fetch(indexes));
+    }
+
+    pub(super) fn take_fetched(&self) -> Option<(Vec<Entry>, Duration)> {
+        self.shared.lock().fetched.take()
+    }
+
     /// Returns the newest durable write once it is later than `reported`.
     pub(super) fn poll(&self, reported: WriteId, waker: &Waker) -> Poll<Result<WriteId, StoreError>> {
         let mut progress = self.shared.lock();
@@ -114,10 +134,18 @@ fn open<'a>(
 
 /// Works until the log is dropped, or returns `None` after a failure.
 fn serve(mut table: Table<'_>, queue: &Receiver<Job>, shared: &Shared) -> Option<()> {
-    while let Ok(first) = queue.recv() {
+    let (mut fetch, mut rests_until) = (None, Instant::now());
+    loop {
+        let first = match fetch.is_some() {
+            true => queue.recv_timeout(rests_until.saturating_duration_since(Instant::now())),
+            false => queue.recv().map_err(RecvTimeoutError::from),
+        };
+        if matches!(first, Err(RecvTimeoutError::Disconnected)) {
+            return Some(());
+        }
         let (mut changes, mut through) = (Vec::new(), WriteId::ZERO);
         // Take all jobs first, so that a series of reads can't postpone the writes.
-        for job in Vec::from_iter([first].into_iter().chain(queue.try_iter())) {
+        for job in Vec::from_iter(first.into_iter().chain(queue.try_iter())) {
             match job {
                 Job::Write(id, change) => {
                     changes.push(change);
@@ -126,14 +154,29 @@ fn serve(mut table: Table<'_>, queue: &Receiver<Job>, shared: &Shared) -> Option
                 Job::Read(first, last, reply) => {
                     shared.attempt("read", || Ok(reply.send(table.read(first, last)?)?))?;
                 }
+                Job::Fetch(indexes) => fetch = Some(indexes),
             }
         }
         if let Some(change) = changes.into_iter().reduce(Change::then) {
             shared.attempt("write", || table.write(change))?;
             shared.publish(|progress| progress.durable = through);
         }
+        let start = Instant::now();
+        if start < rests_until {
+            continue;
+        }
+        if let Some(indexes) = fetch.take() {
+            let page = (shared.attempt("read", || table.fetch(&indexes))?, start.elapsed());
+            shared.publish(|progress| progress.fetched = Some(page));
+        }
+        rests_until = Instant::now() + rest_after(start.elapsed());
     }
-    Some(())
+}
+
+/// How long the thread only writes after other work that took this long. So at most a quarter of the writes
+/// are delayed noticeably, which is too few for a leader to blame its disk and hand over.
+fn rest_after(took: Duration) -> Duration {
+    took.saturating_sub(SHORT).saturating_mul(3).min(LONGEST_REST)
 }
 
 impl Shared {

@@ -177,6 +177,10 @@ impl LogStore for StampedLog {
         self.store.read(first, last, max_bytes, out)
     }
 
+    fn prefetch(&mut self, first: LogIndex, last: LogIndex, max_bytes: usize) -> bool {
+        self.store.prefetch(first, last, max_bytes)
+    }
+
     fn file_probe(&self) -> Option<FileProbe> {
         self.store.file_probe()
     }

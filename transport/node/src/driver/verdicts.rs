@@ -26,7 +26,7 @@ where
             && self.snapshots.is_reported()
     }
 
-    /// Searches one batch of entries, and keeps none of them. Returns false if all committed ones were searched before.
+    /// Searches one batch of entries, and keeps none of them. Returns false if no committed one can be searched now.
     #[cold]
     pub(super) fn search_verdict(&mut self, now: Instant) -> Result<bool, HostError> {
         let (Some(stall), Some(turn)) = (self.stall.as_deref_mut(), self.service.here()) else {
@@ -40,7 +40,11 @@ where
             }
             Some(searched) if searched < self.host.apply_through() => {
                 let (last, mut entries) = (self.host.apply_through(), Vec::new());
-                self.host.store().read(searched.next(), last, self.options.max_batch_bytes, &mut entries)?;
+                let (store, max_bytes) = (self.host.store_mut(), self.options.max_batch_bytes);
+                if !store.prefetch(searched.next(), last, max_bytes) {
+                    return Ok(false);
+                }
+                store.read(searched.next(), last, max_bytes, &mut entries)?;
                 *through = Some(searched.plus(entries.len() as u64));
                 awaited.find_in(&entries)
             }
