@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Wake, Waker};
 
 use synod_replica::log::{BlockingLog, LogError, LogOptions, ThreadedLog};
 use synod_transport::ids::{LogIndex, Position, WriteId};
@@ -30,6 +31,8 @@ struct Disk {
     rows: Rows,
     fault: Option<Fault>,
     values_read: usize,
+    /// If present, gets the rows after each transaction.
+    states: Option<Vec<Rows>>,
 }
 
 /// A test that holds the disk's lock simulates a slow sync.
@@ -90,6 +93,8 @@ impl BlockingLog for Table {
         for (key, value) in insert {
             assert_eq!(disk.rows.insert(*key, value.clone()), None, "key {key} exists");
         }
+        let Disk { rows, states, .. } = &mut *disk;
+        states.iter_mut().for_each(|states| states.push(rows.clone()));
         Ok(())
     }
 }
@@ -228,6 +233,184 @@ fn a_read_of_old_entries_fetches_little_more_than_it_returns() {
     assert_eq!(table.disk().values_read, 3);
 }
 
+fn prefetch(log: &mut ThreadedLog, first: u64, last: u64, max_bytes: usize) -> bool {
+    log.prefetch(LogIndex::new(first), LogIndex::new(last), max_bytes)
+}
+
+/// Reads as a driver does, and fails if the read itself needs the database.
+fn load(table: &Table, log: &mut ThreadedLog, first: u64, last: u64, max_bytes: usize) -> Vec<Entry> {
+    synod_kit::until(|| prefetch(log, first, last, max_bytes));
+    let _busy = table.disk();
+    read(log, first, last, max_bytes).unwrap()
+}
+
+#[test]
+fn old_entries_are_loaded_in_the_background_and_then_wake_the_driver() {
+    struct Count(AtomicUsize);
+    impl Wake for Count {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, SeqCst);
+        }
+    }
+    let (table, wakes) = (filled(20, 1000), Arc::new(Count(AtomicUsize::new(0))));
+    let mut log = table.open(10_000).unwrap();
+    let slow_read = table.disk();
+    assert!(log.poll_durable(&mut Context::from_waker(&Arc::clone(&wakes).into())).is_pending());
+    assert!(!prefetch(&mut log, 1, 20, usize::MAX));
+    assert!(prefetch(&mut log, 12, 20, usize::MAX), "recent entries");
+    assert!(prefetch(&mut log, 1, 21, usize::MAX), "the read fails at once");
+    drop(slow_read);
+    synod_kit::until(|| wakes.0.load(SeqCst) > 0);
+    assert!(prefetch(&mut log, 1, 20, usize::MAX));
+    assert_eq!(load(&table, &mut log, 1, 20, usize::MAX), entries(1, 1..21, 1000));
+}
+
+#[test]
+fn readers_at_different_entries_share_the_pages() {
+    for max_bytes in [0, 150_000, usize::MAX] {
+        let table = filled(30, 50_000);
+        let mut log = table.open(0).unwrap();
+        table.disk().values_read = 0;
+        for first in (1..16).flat_map(|it| [it + 15, it]) {
+            let end = 31.min(first + (max_bytes as u64 / 50_000).max(1));
+            assert!(load(&table, &mut log, first, 30, max_bytes) == entries(1, first..end, 50_000));
+        }
+        assert_eq!(table.disk().values_read, 30);
+    }
+}
+
+#[synod_slow::slow]
+#[test]
+fn pages_are_bounded_unless_one_read_needs_them_all() {
+    let table = Table::default();
+    let mut log = table.open(0).unwrap();
+    log.submit(batch(1, &mut entries(1, 1..201, 250_000))).unwrap();
+    settle(&mut log, 1).unwrap();
+    (1..=200).for_each(|index| drop(load(&table, &mut log, index, 200, 0)));
+    assert!(!prefetch(&mut log, 1, 1, 0));
+    assert_eq!(load(&table, &mut log, 1, 200, usize::MAX).len(), 200);
+}
+
+#[test]
+fn a_page_never_has_entries_that_were_replaced_or_purged() {
+    for is_loaded in [false, true] {
+        let table = filled(10, 1);
+        let mut log = table.open(0).unwrap();
+        if is_loaded {
+            load(&table, &mut log, 1, 10, 100);
+        }
+        let slow_read = table.disk();
+        assert_eq!(prefetch(&mut log, 1, 10, 100), is_loaded);
+        let (truncate_from, purge_through) = (Some(LogIndex::new(6)), Some(Position::new(1, 2)));
+        log.submit(Batch { truncate_from, purge_through, ..batch(1, &mut entries(2, 6..9, 1)) }).unwrap();
+        drop(slow_read);
+        settle(&mut log, 1).unwrap();
+        assert_eq!(load(&table, &mut log, 3, 8, 100), [entries(1, 3..6, 1), entries(2, 6..9, 1)].concat());
+    }
+}
+
+#[test]
+fn recent_entries_stay_for_a_reader_that_is_about_to_reach_them() {
+    let table = filled(20, 1000);
+    let mut log = table.open(10_000).unwrap();
+    assert!(!prefetch(&mut log, 1, 20, usize::MAX));
+    log.submit(batch(1, &mut entries(1, 21..31, 1000))).unwrap();
+    settle(&mut log, 1).unwrap();
+    assert!(prefetch(&mut log, 12, 30, usize::MAX));
+}
+
+/// Opens each state that a crash could leave, with the checks of release 6. Returns their bases.
+fn bases(table: &Table, term_at: fn(u64) -> u64) -> Vec<u64> {
+    let states = table.disk().states.take().unwrap();
+    let bases = states.into_iter().map(|rows| Table::with(rows).open(0).unwrap().summary().base);
+    bases.inspect(|it| assert_eq!(it.term.get(), term_at(it.index.get()))).map(|it| it.index.get()).collect()
+}
+
+fn purge(log: &mut ThreadedLog, id: u64, through: Position) {
+    log.submit(Batch { purge_through: Some(through), ..batch(id, &mut Vec::new()) }).unwrap();
+}
+
+#[test]
+fn a_long_purge_goes_on_in_steps_that_each_survive_a_crash() {
+    for is_dropped in [false, true] {
+        let table = Table::default();
+        let mut log = table.open(0).unwrap();
+        log.submit(batch(1, &mut [entries(1, 1..1025, 0), entries(2, 1025..3500, 0)].concat())).unwrap();
+        settle(&mut log, 1).unwrap();
+        table.disk().states = Some(Vec::new());
+        purge(&mut log, 2, Position::new(2, 3400));
+        assert!(matches!(read(&log, 3400, 3400, 0), Err(StoreError::Missing { .. })));
+        if is_dropped {
+            drop(log);
+        } else {
+            synod_kit::until(|| table.disk().rows.len() == 100);
+        }
+        assert_eq!(bases(&table, |index| 1 + u64::from(index > 1024)), [1024, 2048, 3072, 3400]);
+    }
+}
+
+#[synod_slow::slow]
+#[test]
+fn a_step_of_a_purge_is_bounded_in_bytes_too() {
+    let table = filled(20, 1_000_000);
+    let (mut log, before) = (table.open(0).unwrap(), table.writes_begun.load(SeqCst));
+    purge(&mut log, 1, Position::new(1, 20));
+    drop(log);
+    assert_eq!((table.writes_begun.load(SeqCst) - before, table.disk().rows.len()), (2, 1));
+}
+
+#[test]
+fn a_purge_at_an_entry_that_the_log_lacks_replaces_an_unfinished_one_at_once() {
+    for elsewhere in [Position::new(2, 3400), Position::new(2, 9000)] {
+        let table = filled(3500, 0);
+        let mut log = table.open(0).unwrap();
+        let (sync, before) = (table.disk(), table.writes_begun.load(SeqCst));
+        purge(&mut log, 1, Position::new(1, 3300));
+        synod_kit::until(|| table.writes_begun.load(SeqCst) > before);
+        purge(&mut log, 2, elsewhere);
+        let next = elsewhere.index.get() + 1;
+        log.submit(batch(3, &mut entries(2, next..next + 1, 0))).unwrap();
+        drop(sync);
+        settle(&mut log, 3).unwrap();
+        let rows = table.disk().rows.clone();
+        assert_eq!(Table::with(rows).open(0).unwrap().summary(), log.summary());
+    }
+}
+
+/// Each transaction reports how many keys it removes and inserts, and then waits for the test.
+struct Stepped(Table, SyncSender<(u64, usize)>, Receiver<()>);
+
+impl BlockingLog for Stepped {
+    fn read(&mut self, from: u64, limit: usize) -> Result<Vec<Vec<u8>>, LogError> {
+        self.0.read(from, limit)
+    }
+
+    fn write(&mut self, remove: &[Range<u64>], insert: &[(u64, Vec<u8>)]) -> Result<(), LogError> {
+        let removed = remove.iter().map(|keys| keys.end - keys.start).sum::<u64>();
+        // Without the header. The test may have ended.
+        let _ = (self.1.send((removed - 1, insert.len() - 1)), self.2.recv());
+        self.0.write(remove, insert)
+    }
+}
+
+#[synod_slow::slow]
+#[test]
+fn a_write_waits_for_one_step_and_a_purge_keeps_up_with_the_writes() {
+    let ((report, begun), (resume, resumed)) = (sync_channel(1), channel());
+    let mut log = ThreadedLog::open(Stepped(filled(90_000, 0), report, resumed)).unwrap();
+    // These are dropped before the log, which waits for its thread.
+    let (begun, resume) = (begun, resume);
+    purge(&mut log, 1, Position::new(1, 90_000));
+    assert_eq!(begun.recv(), Ok((1024, 0)));
+    for id in 2..12 {
+        let first = 90_001 + (id - 2) * 2000;
+        log.submit(batch(id, &mut entries(1, first..first + 2000, 0))).unwrap();
+        let mut transactions = std::iter::repeat_with(|| resume.send(()).map(|()| begun.recv().unwrap()));
+        let write = transactions.by_ref().take(2).find(|it| *it != Ok((1024, 0)));
+        assert_eq!(write, Some(Ok((2000, 2000))));
+    }
+}
+
 #[test]
 fn errors_and_panics_are_fatal() {
     for (fault, reads) in [Fault::Fails, Fault::Panics].into_iter().flat_map(|it| [(it, true), (it, false)]) {
@@ -242,6 +425,7 @@ fn errors_and_panics_are_fatal() {
         assert_fatal(&table.open(0), "no disk");
         table.disk().fault = None;
         assert_fatal(&log.submit(batch(2, &mut Vec::new())), "no disk");
+        assert!(prefetch(&mut log, 1, 3, 100));
         assert_fatal(&read(&log, 1, 3, 100), "no disk");
     }
 }

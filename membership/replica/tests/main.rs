@@ -11,3 +11,4 @@ mod opening;
 mod operating;
 mod reports;
 mod simulation;
+mod slow_log;

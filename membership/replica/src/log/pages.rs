@@ -99,7 +99,7 @@ impl Pages {
         let bytes = self.make_room().min(self.page_bytes).max(SMALLEST_BYTES);
         let starts = self.pages.iter().map(|page| *page.indexes.start());
         let present = starts.filter(|start| *start > first).fold(recent, LogIndex::min);
-        let indexes = first..=reach(log, first, bytes, OVERHEAD_BYTES).index.min(present.previous());
+        let indexes = first..=reach(log, first, bytes, OVERHEAD_BYTES).min(present.previous());
         self.fetch = Some(Fetch { indexes: indexes.clone(), is_stale: false });
         Some(indexes)
     }

@@ -1,15 +1,25 @@
 //! Maps a log to the user's table, and checks everything that comes back.
+//!
+//! A long purge takes several transactions, and its receipt waits only for the first. Each moves the header's
+//! base along, so a crash leaves a log that was purged less far. The next start reports the snapshot to the
+//! protocol, which then purges again.
 
 use std::ops::RangeInclusive;
 
-use synod_transport::ids::LogIndex;
+use synod_transport::ids::{LogIndex, Position};
 use synod_transport::log::Entry;
+use synod_transport::store::LogSummary;
 
 use super::blocking::{BlockingLog, LogError};
 use super::record::{Header, decode_entry, encode, encode_entry};
+use super::sizes::{position, reach};
 
 /// How many values are read at a time while their sizes are unknown. Each may have a megabyte.
 const PAGE: usize = 64;
+
+/// The limits on one step of a purge.
+const STEP_ENTRIES: u64 = 1024;
+const STEP_BYTES: usize = 16 << 20;
 
 /// These are in another order if they are sorted as text or as little-endian bytes.
 const TEST_KEYS: [u64; 5] = [0, 2, 10, 255, 256];
@@ -39,6 +49,10 @@ impl Change {
 pub(super) struct Table<'a> {
     database: &'a mut dyn BlockingLog,
     pub(super) header: Header,
+    /// The terms and sizes of the entries in the table.
+    stored: LogSummary,
+    /// The base once the purge is finished. Invariant: it is the header's base, or an entry in the table.
+    goal: Position,
 }
 
 impl<'a> Table<'a> {
@@ -56,10 +70,13 @@ impl<'a> Table<'a> {
         };
         // Begin at key 1, to find entries that a purge has left behind.
         let (mut page, mut last) = (database.read(1, PAGE)?, header.base.index);
+        let mut stored = LogSummary { base: header.base, ..LogSummary::default() };
         while !page.is_empty() && last <= header.last {
             for value in page {
                 last = last.next();
-                each(decode_entry(last, value)?);
+                let entry = decode_entry(last, value)?;
+                stored.push_sized(entry.position.term, entry.payload.len());
+                each(entry);
             }
             page = database.read(last.next().get(), PAGE)?;
         }
@@ -67,7 +84,7 @@ impl<'a> Table<'a> {
             let (expected, causes) = (header.last, "values were lost, or a write wasn't one transaction");
             return Err(format!("the last entry should be {expected}, but is {last}: {causes}").into());
         }
-        Ok(Self { database, header })
+        Ok(Self { database, header, stored, goal: header.base })
     }
 
     pub(super) fn read(&mut self, first: LogIndex, last: LogIndex) -> Result<Vec<Entry>, LogError> {
@@ -91,15 +108,53 @@ impl<'a> Table<'a> {
         self.read(self.header.base.index.next().max(*indexes.start()), self.header.last.min(*indexes.end()))
     }
 
-    pub(super) fn write(&mut self, Change { kept, append, header }: Change) -> Result<(), LogError> {
+    /// Makes a change durable, except that a long purge only begins.
+    pub(super) fn write(&mut self, change: Change) -> Result<(), LogError> {
+        let is_new = change.header.base != std::mem::replace(&mut self.goal, change.header.base);
+        // Removing as many entries as are appended keeps the table from growing during a purge.
+        let least = self.header.base.index.plus(change.append.len() as u64);
+        self.commit(if is_new { least.max(self.step_end()) } else { least }, change)
+    }
+
+    pub(super) fn is_purging(&self) -> bool {
+        self.header.base != self.goal
+    }
+
+    /// Takes the next step of a purge.
+    pub(super) fn purge(&mut self) -> Result<(), LogError> {
+        let header = Header { base: self.goal, ..self.header };
+        self.commit(self.step_end(), Change { kept: header.last, append: Vec::new(), header })
+    }
+
+    fn step_end(&self) -> LogIndex {
+        let by_bytes = reach(&self.stored, self.header.base.index.next(), STEP_BYTES, 0);
+        by_bytes.min(self.header.base.index.plus(STEP_ENTRIES))
+    }
+
+    /// One transaction, which purges up to `limit` at most if the rest can wait.
+    fn commit(
+        &mut self,
+        limit: LogIndex,
+        Change { kept, append, mut header }: Change,
+    ) -> Result<(), LogError> {
+        let (old, goal) = (self.header, header.base);
+        if kept < old.last {
+            self.stored.truncate(kept.next());
+        }
+        // Keys have no gaps. So if the log doesn't continue the stored entries, all of them must go first.
+        if limit < goal.index && position(&self.stored, goal.index) == Some(goal) {
+            header.base = position(&self.stored, limit).unwrap_or(goal);
+        }
         let keys = |after: LogIndex, through: LogIndex| after.next().get()..through.next().get();
-        let (old, base) = (self.header, header.base.index);
+        let base = header.base.index;
         let mut remove = vec![0..1, keys(old.base.index, base.min(old.last)), keys(kept.max(base), old.last)];
         remove.retain(|keys| !keys.is_empty());
-        let mut insert = vec![header.encode()];
-        insert.extend(append.iter().filter(|entry| entry.position.index > base).map(encode_entry));
+        let append = append.iter().filter(|entry| entry.position.index > base);
+        let insert = Vec::from_iter([header.encode()].into_iter().chain(append.clone().map(encode_entry)));
         self.database.write(&remove, &insert)?;
         self.header = header;
+        self.stored.purge(header.base);
+        append.for_each(|entry| self.stored.push_sized(entry.position.term, entry.payload.len()));
         Ok(())
     }
 }

@@ -136,11 +136,14 @@ fn open<'a>(
 fn serve(mut table: Table<'_>, queue: &Receiver<Job>, shared: &Shared) -> Option<()> {
     let (mut fetch, mut rests_until) = (None, Instant::now());
     loop {
-        let first = match fetch.is_some() {
+        let first = match fetch.is_some() || table.is_purging() {
             true => queue.recv_timeout(rests_until.saturating_duration_since(Instant::now())),
             false => queue.recv().map_err(RecvTimeoutError::from),
         };
         if matches!(first, Err(RecvTimeoutError::Disconnected)) {
+            while table.is_purging() {
+                shared.attempt("purge", || table.purge())?;
+            }
             return Some(());
         }
         let (mut changes, mut through) = (Vec::new(), WriteId::ZERO);
@@ -168,6 +171,8 @@ fn serve(mut table: Table<'_>, queue: &Receiver<Job>, shared: &Shared) -> Option
         if let Some(indexes) = fetch.take() {
             let page = (shared.attempt("read", || table.fetch(&indexes))?, start.elapsed());
             shared.publish(|progress| progress.fetched = Some(page));
+        } else if table.is_purging() {
+            shared.attempt("purge", || table.purge())?;
         }
         rests_until = Instant::now() + rest_after(start.elapsed());
     }
