@@ -9,6 +9,8 @@
 //!        "version"   of this format (4 bytes); 1 if it is missing
 //! ```
 //!
+//! A purge moves the base at once, but removes the entries up to it in steps, so `log` may begin before the base.
+//!
 //! Numbers are little-endian. redb only verifies its own checksums when it opens a file, so each value has another one.
 
 use std::fs::{File, Metadata, OpenOptions};
@@ -29,6 +31,9 @@ use crate::space::{Deferring, DiskStatus};
 
 /// The version of the format above.
 pub(crate) const VERSION: u32 = 1;
+
+/// How many purged entries a transaction removes, besides as many as it appends.
+const PURGE_STEP: usize = 1024;
 
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const CELLS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("cells");
@@ -248,11 +253,12 @@ fn begin(database: &Database) -> Result<redb::WriteTransaction, Error> {
     Ok(transaction)
 }
 
-/// Applies these batches in one transaction. Returns once it is durable.
-pub(crate) fn commit(database: &Database, changes: &[Change]) -> Result<(), Error> {
+/// Applies these batches in one transaction, and returns once it is durable. `base` is the base after them.
+/// Returns whether purged entries are left, which further transactions remove.
+pub(crate) fn commit(database: &Database, changes: &[Change], base: LogIndex) -> Result<bool, Error> {
     catch(|| {
         let transaction = begin(database)?;
-        {
+        let is_purging = {
             let mut log = transaction.open_table(LOG)?;
             let mut cells = transaction.open_table(CELLS)?;
             let mut state = transaction.open_table(STATE)?;
@@ -276,9 +282,11 @@ pub(crate) fn commit(database: &Database, changes: &[Change]) -> Result<(), Erro
                     cells.insert(&*cell.key, seal(&mut value, &cell.key, &[&[len], head, &cell.body]))?;
                 }
             }
-        }
+            let appended = changes.iter().map(|change| change.append.len()).sum::<usize>();
+            remove_purged(&mut log, base, PURGE_STEP + appended)?
+        };
         transaction.commit()?;
-        Ok(())
+        Ok(is_purging)
     })
 }
 
@@ -295,10 +303,19 @@ fn change_log(log: &mut Table<'_, u64, &[u8]>, change: &Change, value: &mut Vec<
         let index = through.index.get();
         let entry = log.get(index)?.map(|value| decode_entry(index, value.value())).transpose()?;
         // If the log doesn't contain this entry, it continues after it.
-        let is_contained = entry.is_some_and(|entry| entry.position == through);
-        remove_entries(log, 0, if is_contained { index } else { u64::MAX })?;
+        if entry.is_none_or(|entry| entry.position != through) {
+            remove_entries(log, 0, u64::MAX)?;
+        }
     }
     Ok(())
+}
+
+/// Removes up to `count` of the entries up to `base`. Returns whether more are left.
+fn remove_purged(log: &mut Table<'_, u64, &[u8]>, base: LogIndex, count: usize) -> Result<bool, Error> {
+    let lowest = log.first()?.map(|(index, _)| index.value());
+    let Some(lowest) = lowest.filter(|lowest| *lowest <= base.get()) else { return Ok(false) };
+    let last = base.get().min(lowest.saturating_add(count as u64 - 1));
+    remove_entries(log, lowest, last).map(|()| last < base.get())
 }
 
 /// Removes the entries `first..=last` one by one, which changes pages in place. `retain_in` copies a path of the tree for each

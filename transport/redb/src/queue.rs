@@ -95,17 +95,18 @@ impl Queue {
         Ok(())
     }
 
-    /// Waits for the next batches. Returns them with the number of the last one, or `None` if the sync thread must end.
-    pub(crate) fn next_group(&self) -> Option<(Vec<Change>, WriteId)> {
+    /// Waits for the next batches, unless the sync thread `is_purging`. Returns them with the number of the last one
+    /// and the base after them, or `None` if the thread must end.
+    pub(crate) fn next_group(&self, is_purging: bool) -> Option<(Vec<Change>, WriteId, LogIndex)> {
         let mut state = self.lock();
-        while state.waiting.is_empty() && !state.is_closing && state.failed.is_none() {
+        while state.waiting.is_empty() && !is_purging && !state.is_closing && state.failed.is_none() {
             state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
-        if state.waiting.is_empty() || state.failed.is_some() {
+        if state.waiting.is_empty() && !is_purging || state.failed.is_some() {
             return None;
         }
         state.writing_bytes = std::mem::take(&mut state.waiting_bytes);
-        Some((std::mem::take(&mut state.waiting), state.submitted))
+        Some((std::mem::take(&mut state.waiting), state.submitted, state.summary.base.index))
     }
 
     /// Called once all batches up to `through` are in the database.

@@ -103,9 +103,14 @@ struct SyncThread {
 
 impl SyncThread {
     fn run(self) {
-        while let Some(((changes, last), database)) = self.queue.next_group().zip(self.database.as_ref()) {
-            match database::commit(database, &changes) {
-                Ok(()) => self.queue.finish_group(last),
+        let Some(database) = &self.database else { return };
+        let mut is_purging = false;
+        while let Some((changes, last, base)) = self.queue.next_group(is_purging) {
+            match database::commit(database, &changes, base) {
+                Ok(has_rest) => {
+                    is_purging = has_rest;
+                    self.queue.finish_group(last);
+                }
                 Err(error) => {
                     self.queue.lock().fail(error.to_string());
                 }

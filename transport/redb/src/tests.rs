@@ -4,4 +4,5 @@ mod crash;
 mod damage;
 mod disk;
 mod full;
+mod purge;
 mod support;
