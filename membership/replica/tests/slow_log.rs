@@ -200,7 +200,7 @@ macro_rules! on_all_clusters {
         #[synod_slow::slow]
         #[test]
         fn $name() {
-            super::$scenario(super::Cluster::new($is_paxos, $is_blocking));
+            super::$scenario(&mut super::Cluster::new($is_paxos, $is_blocking));
         }
     )*};
 }
@@ -211,7 +211,7 @@ on_all_clusters!(
     the_purge_after_a_snapshot_comes_in_steps
 );
 
-fn the_leader_stays_while_slow_reads_bring_a_follower_up_to_date(cluster: Cluster) {
+fn the_leader_stays_while_slow_reads_bring_a_follower_up_to_date(cluster: &Cluster) {
     let leader = cluster.start_all();
     let (follower, disk) = ((leader + 1) % 3, &cluster.disks[leader]);
     cluster.stop(follower);
@@ -229,12 +229,12 @@ fn the_leader_stays_while_slow_reads_bring_a_follower_up_to_date(cluster: Cluste
     assert!(reads < 40, "{reads} reads for 200 entries");
 }
 
-fn heartbeats_go_on_while_a_replay_waits_for_the_database(cluster: Cluster) {
+fn heartbeats_go_on_while_a_replay_waits_for_the_database(cluster: &Cluster) {
     let leader = cluster.start_all();
     (0..24).for_each(|_| cluster.write(leader, 250_000));
     let applied = cluster.status(leader).applied;
     until(|| (0..3).all(|at| cluster.status(at).applied >= applied));
-    // A follower goes first, so that the leader has nobody to hand over to in the end.
+    // The leader stops last, so that it has nobody to hand over to.
     [1, 2, 0].into_iter().for_each(|it| cluster.stop((leader + it) % 3));
     let reads = || cluster.disks.each_ref().map(|disk| disk.reads.load(SeqCst));
     let (gate, before) = (cluster.gate.write().unwrap(), reads());
@@ -249,7 +249,7 @@ fn heartbeats_go_on_while_a_replay_waits_for_the_database(cluster: Cluster) {
     assert_eq!(cluster.status(leader).last.term, status.last.term);
 }
 
-fn the_purge_after_a_snapshot_comes_in_steps(mut cluster: Cluster) {
+fn the_purge_after_a_snapshot_comes_in_steps(cluster: &mut Cluster) {
     cluster.snapshot_after_commands = 3000;
     let leader = cluster.start_all();
     thread::scope(|scope| {
