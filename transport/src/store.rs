@@ -295,7 +295,7 @@ pub struct StoredRun {
     pub term: Term,
     /// The number of entries; never zero.
     pub count: u32,
-    /// The length of all payloads. A run ends at about 64 KiB, so that the size of each part of the log is known.
+    /// The length of all payloads. A run ends at about 64 KiB, so that each part of the log has a size.
     pub bytes: u32,
 }
 
@@ -405,7 +405,7 @@ pub type FileProbe = Box<dyn Fn() -> Result<(), StoreError> + Send + Sync>;
 /// `testing::log_store` checks these rules for any implementation:
 ///
 /// 1. Batches are atomic and ordered. After a crash, a batch is there completely or not at all, and never without all
-///    earlier ones.
+///    earlier ones. Only a long purge may be lost in part: the log then begins earlier.
 /// 2. A receipt never covers a write that a crash could lose. Each receipt covers more than the one before.
 /// 3. Submitted entries can be read immediately, even before they are durable.
 /// 4. After [`StoreError::Fatal`], the store accepts no writes and issues no receipts until it is opened again.
@@ -423,7 +423,7 @@ pub trait LogStore {
     /// Returns a receipt if more writes have become durable since the last one. Otherwise the task is woken when that happens.
     fn poll_durable(&mut self, cx: &mut Context<'_>) -> Poll<Result<Receipt, StoreError>>;
 
-    /// Appends the entries `first..=last` to `out`: at least one, and then while the payloads fit `max_bytes`.
+    /// Appends `first..=last` to `out`: at least one entry, and more while the payloads fit `max_bytes`.
     fn read(
         &self,
         first: LogIndex,
@@ -432,7 +432,7 @@ pub trait LogStore {
         out: &mut Vec<Entry>,
     ) -> Result<(), StoreError>;
 
-    /// Like [`LogStore::read`], but by reference. The default copies first, which a store in memory should avoid.
+    /// Like [`LogStore::read`], but by reference. A store in memory should replace the default, which copies.
     fn visit(
         &self,
         first: LogIndex,
@@ -508,7 +508,7 @@ pub trait StateStore {
     /// The current value, if there is one.
     fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError>;
 
-    /// Replaces a value, which is durable once this returns. After an error, the old or the new value is stored.
+    /// Replaces a value durably. After an error, the store contains either the old value or the new one.
     fn set(&mut self, name: &str, value: &[u8]) -> Result<(), StoreError>;
 }
 

@@ -57,12 +57,13 @@ impl Default for LogOptions {
 /// A [`LogStore`] that runs a [`BlockingLog`] on a thread of its own. It needs no async runtime.
 ///
 /// - The batches that arrive during one transaction form the next one.
-/// - [Recent entries](LogOptions::recent_bytes) are in memory. Older ones are [read ahead](LogStore::prefetch)
-///   in pages of up to 8 MiB, so that a driver never waits for the database.
+/// - [Recent entries](LogOptions::recent_bytes) are in memory. Older ones are [read
+///   ahead](LogStore::prefetch) in pages of up to 8 MiB, so that a driver never waits for the database.
 /// - A purge removes 1024 entries or 16 MiB at a time, and at least as many entries as a transaction appends.
-///   Its receipt waits only for the first step, so after a crash the log may begin earlier. A purge at an entry
-///   that the log lacks is one transaction, and so is a truncation.
-/// - Writes go first, and wait for at most one page or step. If those are slow, they get a quarter of the time.
+///   Its receipt waits only for the first step, so after a crash the log may begin earlier. A purge at an
+///   entry that the log lacks is one transaction, and so is a truncation.
+/// - Writes go first, and wait for at most one page or step. If those are slow, they get a quarter of the
+///   time.
 /// - Every error or panic of the database is [`StoreError::Fatal`], and nothing is written after it.
 /// - Dropping the log waits until the submitted batches are written and the database is dropped.
 pub struct ThreadedLog {

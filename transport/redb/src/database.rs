@@ -9,7 +9,8 @@
 //!        "version"   of this format (4 bytes); 1 if it is missing
 //! ```
 //!
-//! A purge moves the base at once, but removes the entries up to it in steps, so `log` may begin before the base.
+//! A purge moves the base at once, but removes the entries up to it in steps, so `log` may begin before the
+//! base.
 //!
 //! Numbers are little-endian. redb only verifies its own checksums when it opens a file, so each value has another one.
 

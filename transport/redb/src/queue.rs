@@ -95,8 +95,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Waits for the next batches, unless the sync thread `is_purging`. Returns them with the number of the last one
-    /// and the base after them, or `None` if the thread must end.
+    /// Waits for the next batches, unless the sync thread `is_purging`. Returns them with the number of the
+    /// last one and the base after them, or `None` if the thread must end.
     pub(crate) fn next_group(&self, is_purging: bool) -> Option<(Vec<Change>, WriteId, LogIndex)> {
         let mut state = self.lock();
         while state.waiting.is_empty() && !is_purging && !state.is_closing && state.failed.is_none() {

@@ -11,7 +11,8 @@ use crate::net::{Class, Frame};
 use crate::store::{LogStore, StoreError};
 use crate::wire::Writer;
 
-/// How many messages for one peer may wait for the store. Later ones are dropped, and the protocol repeats them.
+/// How many messages for one peer may wait for the store. Later ones are dropped, and the protocol repeats
+/// them.
 const MAX_HELD: usize = 256;
 
 impl<M: Machine, S: LogStore> Host<M, S> {
@@ -50,8 +51,8 @@ impl<M: Machine, S: LogStore> Host<M, S> {
     /// A message with many entries is split into several frames. Each contains the message's own fields and at least one
     /// entry. A frame exceeds the limit only if these alone do.
     ///
-    /// A message stays in the outbox while the store [loads](LogStore::prefetch) its entries, and so do later ones
-    /// of its class for the same peer. Call this again when the store wakes the task.
+    /// A message stays in the outbox while the store [loads](LogStore::prefetch) its entries, and so do later
+    /// ones of its class for the same peer. Call this again when the store wakes the task.
     ///
     /// If the store fails to read the entries, the host stops and [`Host::failed`] returns the error.
     pub fn drain_frames(&mut self, max_bytes: usize, mut send: impl FnMut(NodeId, Class, Frame)) {

@@ -1,8 +1,8 @@
 //! Old entries that are read ahead, for followers that are behind and for a service that replays the log.
 //!
-//! Each reader wants the page after the one that it is at. The thread fetches one page at a time, in the order
-//! of these requests. A read delays the writes behind it, so pages grow only while that costs little time: they
-//! get large if a read has a fixed latency, and stay small if its time depends on its length.
+//! Each reader wants the page after the one that it is at. The thread fetches one page at a time, in the
+//! order of these requests. A read delays the writes behind it, so pages grow only while that costs little
+//! time: they get large if a read has a fixed latency, and stay small if its time depends on its length.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -142,8 +142,8 @@ impl Pages {
         }
     }
 
-    /// Drops the least recently used pages, and returns how many bytes are free. Those that were used since the
-    /// previous fetch began stay, or else many readers could keep evicting each other's pages.
+    /// Drops the least recently used pages, and returns how many bytes are free. Those that were used since
+    /// the previous fetch began stay, or else many readers could keep evicting each other's pages.
     fn make_room(&mut self) -> usize {
         let since = self.fetched_at.replace(Instant::now());
         let mut bytes = self.pages.iter().map(|page| page.bytes).sum::<usize>();

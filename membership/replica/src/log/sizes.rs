@@ -3,8 +3,8 @@
 use synod_transport::ids::{LogIndex, Position};
 use synod_transport::store::LogSummary;
 
-/// The last of the entries from `first` on that fit into `bytes`, if each costs `overhead` besides its payload.
-/// The entry `first` always fits. The entries of a run count as equally long.
+/// The last of the entries from `first` on that fit into `bytes`, if each costs `overhead` besides its
+/// payload. The entry `first` always fits. The entries of a run count as equally long.
 pub(super) fn reach(log: &LogSummary, first: LogIndex, bytes: usize, overhead: usize) -> LogIndex {
     let (mut end, mut left) = (log.base.index, bytes as u64);
     for run in &log.runs {

@@ -26,7 +26,8 @@ where
             && self.snapshots.is_reported()
     }
 
-    /// Searches one batch of entries, and keeps none of them. Returns false if no committed one can be searched now.
+    /// Searches one batch of entries, and keeps none of them. Returns false if no committed one can be
+    /// searched now.
     #[cold]
     pub(super) fn search_verdict(&mut self, now: Instant) -> Result<bool, HostError> {
         let (Some(stall), Some(turn)) = (self.stall.as_deref_mut(), self.service.here()) else {
