@@ -5,6 +5,7 @@ mod adoption;
 mod common;
 mod compat;
 mod handover;
+mod handover_reports;
 mod latency;
 mod log;
 mod opening;

@@ -1,0 +1,352 @@
+//! Changes of the leader that went wrong for users of other consensus libraries. They run with both protocols
+//! and the default options, in virtual time.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use synod_paxos::log::MultiPaxos;
+use synod_raft::Raft;
+use synod_replica::{CallError, Options, Start};
+use synod_transport::ids::NodeId;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::common::disk::{Journal, number};
+use crate::common::{ABC, Address, World, founders, others, with_both_protocols};
+
+const FIVE: [Address; 5] = ["a", "b", "c", "d", "e"];
+
+/// Whatever takes less has waited for no election timeout.
+const PROMPT: Duration = Duration::from_millis(700);
+
+/// <https://github.com/etcd-io/etcd/issues/15702>
+#[test]
+fn a_whole_cluster_stops_promptly_in_any_order() {
+    with_both_protocols(false, async |world| {
+        for turn in 0..3 {
+            let leader = start(world, &ABC).await;
+            let mut order = others(leader).to_vec();
+            order.insert(turn, leader);
+            for address in order {
+                promptly(&format!("the leader stops in turn {turn}"), world.node(address).stop()).await;
+                world.crash(address);
+            }
+        }
+    });
+}
+
+/// <https://github.com/etcd-io/etcd/issues/15702>
+#[test]
+fn a_leader_stops_although_all_followers_hang() {
+    with_both_protocols(false, async |world| {
+        let leader = start(world, &ABC).await;
+        world.network().isolated.extend(others(leader));
+        let node = world.node(leader);
+        let stop = timeout(Duration::from_secs(4), node.stop());
+        tokio::join!(world.try_write(leader), stop).1.unwrap();
+        assert!(!world.disks[leader].is_open());
+    });
+}
+
+/// <https://github.com/canonical/go-dqlite/pull/118>
+#[test]
+fn the_only_voter_stops_without_waiting_for_its_learner() {
+    with_both_protocols(false, async |world| {
+        start(world, &["a"]).await;
+        let id = join(world, "a", "b").await;
+        world.verify(&["b"]).await;
+        promptly("the stop", world.node("a").stop()).await;
+        pass(3000).await;
+        assert_ne!(world.node("b").status().leader, Some(id));
+    });
+}
+
+/// <https://github.com/baidu/braft/issues/264>
+#[test]
+fn a_stopping_leader_passes_over_a_follower_that_has_just_died() {
+    with_both_protocols(false, async |world| {
+        for victim in 0..4 {
+            let (leader, followers) = start_five(world).await;
+            world.crash(followers[victim]);
+            stop_and_write(world, leader, followers[(victim + 1) % 4]).await;
+        }
+    });
+}
+
+/// <https://github.com/databendlabs/openraft/issues/2088>
+#[test]
+fn a_stopping_leader_passes_over_a_follower_that_has_missed_heartbeats() {
+    with_both_protocols(false, async |world| {
+        for victim in 0..4 {
+            let (leader, followers) = start_five(world).await;
+            world.network().isolated.insert(followers[victim]);
+            pass(500).await;
+            stop_and_write(world, leader, followers[(victim + 1) % 4]).await;
+            world.network().isolated.clear();
+        }
+    });
+}
+
+/// A deploy of five nodes may replace two at a time.
+#[test]
+fn the_leader_and_a_follower_stop_at_about_the_same_time() {
+    with_both_protocols(false, async |world| {
+        for (victim, delay_ms) in (0..4).flat_map(|it| [0, 2, 4, 8].map(|delay_ms| (it, delay_ms))) {
+            let (leader, followers) = start_five(world).await;
+            let follower = world.node(followers[victim]);
+            tokio::join!(stop_and_write(world, leader, followers[(victim + 1) % 4]), async {
+                pass(delay_ms).await;
+                follower.stop().await;
+            });
+        }
+    });
+}
+
+/// <https://github.com/rqlite/rqlite/issues/1132>
+#[test]
+fn the_callers_of_a_stopping_follower_learn_their_outcomes() {
+    with_both_protocols(false, async |world| {
+        let follower = others(start(world, &ABC).await)[0];
+        world.network().one_way = Duration::from_millis(20);
+        let (node, begun) = (world.node(follower), Instant::now());
+        let (outcome, ()) = tokio::join!(world.try_write(follower), async {
+            pass(10).await;
+            node.stop().await;
+        });
+        assert_eq!(outcome, Ok(()));
+        assert!(begun.elapsed() < PROMPT);
+    });
+}
+
+/// <https://github.com/rqlite/rqlite/issues/1132>. The process exits as soon as `stop` returns.
+#[test]
+fn a_leader_that_exits_after_its_stop_has_answered_all_forwarded_writes() {
+    with_both_protocols(false, async |world| {
+        for one_way_ms in [0, 5, 40] {
+            let leader = start(world, &ABC).await;
+            world.network().one_way = Duration::from_millis(one_way_ms);
+            let load = Load::start(world, &others(leader)).await;
+            world.node(leader).stop().await;
+            world.crash(leader);
+            load.finish(world).await;
+        }
+    });
+}
+
+/// <https://github.com/lni/dragonboat/issues/270>. A node counts as ready once it has served a read.
+#[test]
+fn a_rolling_restart_without_pauses_needs_no_election_timeout() {
+    with_both_protocols(false, async |world| {
+        start(world, &ABC).await;
+        join(world, "a", "d").await;
+        let load = Load::start(world, &["d"]).await;
+        for address in ["a", "b", "c", "c", "b", "a", "b", "a", "c"] {
+            world.node(address).stop().await;
+            pass(50).await;
+            open(world, address, Start::Join).await;
+            world.verify(&[address]).await;
+        }
+        load.finish(world).await;
+    });
+}
+
+/// <https://github.com/etcd-io/etcd/issues/9566>
+#[test]
+fn a_read_that_meets_a_handover_is_repeated_promptly() {
+    with_both_protocols(false, async |world| {
+        for delay_ms in 0..8 {
+            let leader = start(world, &ABC).await;
+            let read = async |address| {
+                pass(delay_ms).await;
+                promptly("the read", world.node(address).read(Journal::numbers)).await.unwrap();
+            };
+            let (node, [first, second]) = (world.node(leader), others(leader));
+            tokio::join!(node.stop(), read(first), read(second));
+        }
+    });
+}
+
+/// <https://github.com/databendlabs/openraft/issues/1805>
+#[test]
+fn the_only_voter_is_replaced_right_after_a_promotion() {
+    with_both_protocols(false, async |world| {
+        start(world, &["a"]).await;
+        let (old, new) = (world.id("a"), join(world, "a", "b").await);
+        let load = Load::start(world, &["b"]).await;
+        world.node("a").promote(new).await.unwrap();
+        promptly("the removal", world.node("a").remove(old)).await.unwrap();
+        world.crash("a");
+        load.finish(world).await;
+    });
+}
+
+/// <https://github.com/tikv/tikv/pull/16239>
+#[test]
+fn the_only_follower_that_applies_succeeds_a_removed_leader() {
+    with_both_protocols(false, async |world| {
+        let (leader, mut followers) = start_five(world).await;
+        let ready = followers.remove(2);
+        for address in followers {
+            world.disks[address].image().is_stalled = true;
+        }
+        world.write(leader, 3).await;
+        pass(3000).await;
+        let load = Load::start(world, &[ready]).await;
+        world.node(leader).remove(world.id(leader)).await.unwrap();
+        load.finish(world).await;
+        assert_eq!(world.node(ready).status().leader, Some(world.id(ready)));
+    });
+}
+
+/// <https://github.com/kubernetes/kubeadm/issues/3287>, during a deploy.
+#[test]
+fn a_new_learner_is_promoted_in_one_call_while_the_leader_stops() {
+    with_both_protocols(false, async |world| {
+        for (address, delay_ms) in [("d", 0), ("e", 2), ("f", 4), ("g", 8)] {
+            let leader = start(world, &ABC).await;
+            let (id, node) = (join(world, leader, address).await, world.node(address));
+            let (outcome, ()) = tokio::join!(promptly("the promotion", node.promote(id)), async {
+                pass(delay_ms).await;
+                world.node(leader).stop().await;
+            });
+            assert_eq!(outcome, Ok(()));
+            open(world, leader, Start::Join).await;
+            node.remove(id).await.unwrap();
+        }
+    });
+}
+
+/// <https://github.com/nats-io/nats-streaming-server/issues/1225>, with a host that runs two of the nodes.
+#[test]
+fn the_leader_and_a_follower_are_killed_together() {
+    with_both_protocols(false, async |world| {
+        for victim in 0..4 {
+            let (leader, followers) = start_five(world).await;
+            world.crash(leader);
+            world.crash(followers[victim]);
+            promptly("the failover", world.try_write(followers[(victim + 1) % 4])).await.unwrap();
+        }
+    });
+}
+
+/// No connection is refused, because a supervisor restarts the process at once.
+#[test]
+fn a_killed_leader_that_is_back_at_once_is_replaced_promptly() {
+    with_both_protocols(false, async |world| {
+        let leader = start(world, &ABC).await;
+        open(world, leader, Start::Join).await;
+        promptly("the failover", world.write(others(leader)[0], 1)).await;
+    });
+}
+
+/// <https://github.com/etcd-io/etcd/issues/9333>
+#[test]
+fn followers_that_are_killed_and_return_cause_no_election() {
+    with_both_protocols(false, async |world| {
+        let leader = start(world, &ABC).await;
+        let term = world.node(leader).status().last.term;
+        for (address, down_ms) in others(leader).into_iter().flat_map(|it| [(it, 0), (it, 3000)]) {
+            world.crash(address);
+            pass(down_ms).await;
+            open(world, address, Start::Join).await;
+            world.write(address, 1).await;
+        }
+        assert_eq!(world.node(leader).status().last.term, term);
+    });
+}
+
+/// Callers that write all the time. Each write must succeed promptly.
+struct Load {
+    vias: Vec<Address>,
+    is_over: Arc<AtomicBool>,
+    callers: JoinSet<Vec<Write>>,
+}
+
+/// Its number, the length of the journal after it, and how long it took.
+type Write = (u64, Result<u64, CallError>, Duration);
+
+impl Load {
+    async fn start(world: &mut World, vias: &[Address]) -> Self {
+        let mut load = Self { vias: vias.to_vec(), is_over: Arc::default(), callers: JoinSet::new() };
+        for (via, pause_ms) in vias.iter().flat_map(|it| [(it, 3), (it, 7), (it, 11)]) {
+            let (node, is_over, first) = (world.node(via), Arc::clone(&load.is_over), world.written + 1);
+            world.written += 1_000_000;
+            load.callers.spawn(async move {
+                let mut writes = Vec::new();
+                for it in (first..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                    let begun = Instant::now();
+                    let outcome = node.propose(it.to_le_bytes().to_vec()).await;
+                    writes.push((it, outcome.map(|reply| number(&reply)), begun.elapsed()));
+                    pass(pause_ms).await;
+                }
+                writes
+            });
+        }
+        pass(200).await;
+        load
+    }
+
+    async fn finish(self, world: &mut World) {
+        pass(200).await;
+        self.is_over.store(true, Ordering::Relaxed);
+        for (number, outcome, took) in self.callers.join_all().await.into_iter().flatten() {
+            let one_way = world.network().one_way;
+            let len = outcome.unwrap_or_else(|error| panic!("over links of {one_way:?}: {error}"));
+            world.acknowledged.push((number, len));
+            assert!(took < PROMPT, "a write took {took:?}");
+        }
+        world.verify(&self.vias).await;
+    }
+}
+
+async fn stop_and_write(world: &mut World, leader: Address, via: Address) {
+    let handover = async {
+        world.node(leader).stop().await;
+        world.try_write(via).await
+    };
+    promptly("the handover", handover).await.unwrap();
+}
+
+async fn promptly<T>(what: &str, call: impl Future<Output = T>) -> T {
+    let begun = Instant::now();
+    let output = timeout(Duration::from_secs(60), call).await.unwrap_or_else(|_| panic!("{what} hangs"));
+    assert!(begun.elapsed() < PROMPT, "{what} took {:?}", begun.elapsed());
+    output
+}
+
+/// Starts or restarts these nodes, lets them settle, and returns the leader.
+async fn start(world: &mut World, list: &[Address]) -> Address {
+    for address in list {
+        open(world, address, founders(list)).await;
+    }
+    world.write(list[0], 1).await;
+    pass(1000).await;
+    world.leader(list).await
+}
+
+/// Returns the leader and its followers.
+async fn start_five(world: &mut World) -> (Address, Vec<Address>) {
+    let leader = start(world, &FIVE).await;
+    (leader, FIVE.into_iter().filter(|it| *it != leader).collect())
+}
+
+async fn join(world: &mut World, via: Address, address: Address) -> NodeId {
+    open(world, address, Start::Join).await;
+    world.node(via).add(address).await.unwrap()
+}
+
+/// Unlike [`World::open`], this keeps the default settings for snapshots.
+async fn open(world: &mut World, address: Address, start: Start) {
+    let mut options = Options::new(address, start);
+    options.simulation_seed = Some(world.rng.next_u64());
+    match world.is_paxos {
+        true => world.open_with::<MultiPaxos<_>>(address, options).await.unwrap(),
+        false => world.open_with::<Raft<_>>(address, options).await.unwrap(),
+    };
+}
+
+/// Lets virtual time pass.
+async fn pass(time_ms: u64) {
+    sleep_until(Instant::now() + Duration::from_millis(time_ms)).await;
+}
