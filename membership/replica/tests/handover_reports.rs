@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use synod_paxos::log::MultiPaxos;
 use synod_raft::Raft;
-use synod_replica::{CallError, Options, Start};
+use synod_replica::{CallError, Options, Replica, Start};
 use synod_transport::ids::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::common::disk::{Journal, number};
+use crate::common::node::Node;
 use crate::common::{ABC, Address, World, founders, others, with_both_protocols};
 
 const FIVE: [Address; 5] = ["a", "b", "c", "d", "e"];
@@ -256,6 +257,219 @@ fn followers_that_are_killed_and_return_cause_no_election() {
     });
 }
 
+/// <https://github.com/redpanda-data/redpanda/issues/2606>, <https://github.com/hashicorp/raft/pull/487>
+#[test]
+fn under_load_a_transfer_through_any_member_returns_once_its_target_leads() {
+    with_both_protocols(false, async |world| {
+        start(world, &ABC).await;
+        let load = Load::start(world, &ABC).await;
+        for (via, to) in ABC.into_iter().flat_map(|via| ABC.map(|to| (via, world.id(to)))) {
+            promptly("the transfer", world.node(via).transfer_leadership(Some(to))).await.unwrap();
+            assert_eq!(world.node(via).status().leader, Some(to));
+        }
+        load.finish(world).await;
+    });
+}
+
+/// <https://github.com/redpanda-data/redpanda/pull/3446>, <https://github.com/hashicorp/raft/pull/398>,
+/// <https://github.com/rqlite/rqlite/pull/2384>
+#[test]
+fn a_needless_or_impossible_transfer_is_answered_at_once() {
+    with_both_protocols(false, async |world| {
+        start(world, &["a"]).await;
+        let (learner, node) = (join(world, "a", "b").await, world.node("b"));
+        let (leadership, own) = (replica(world, "a").leadership().await.unwrap(), world.id("a"));
+        assert_eq!(promptly("the transfer", node.transfer_leadership(Some(own))).await, Ok(()));
+        for to in [Some(learner), Some(9.into()), None] {
+            let outcome = promptly("the refusal", node.transfer_leadership(to)).await;
+            assert!(matches!(outcome, Err(CallError::Refused(_))), "{to:?}: {outcome:?}");
+        }
+        assert!(matches!(promptly("the refusal", node.demote(own)).await, Err(CallError::Refused(_))));
+        assert!(leadership.is_current());
+    });
+}
+
+/// <https://github.com/baidu/braft/issues/264>, <https://github.com/hashicorp/raft/pull/493>
+#[test]
+fn a_transfer_to_a_dead_or_hanging_voter_holds_up_no_write() {
+    with_both_protocols(false, async |world| {
+        let (leader, followers) = start_five(world).await;
+        let ids = [0, 1, 2].map(|it| Some(world.id(followers[it])));
+        world.crash(followers[0]);
+        world.network().isolated.insert(followers[1]);
+        let (node, load) = (world.node(leader), Load::start(world, &[leader]).await);
+        node.transfer_leadership(ids[0]).await.unwrap_err();
+        node.transfer_leadership(ids[1]).await.unwrap_err();
+        promptly("the next transfer", node.transfer_leadership(ids[2])).await.unwrap();
+        load.finish(world).await;
+    });
+}
+
+/// <https://github.com/etcd-io/etcd/issues/11326>
+#[test]
+fn the_target_of_a_transfer_is_demoted_meanwhile() {
+    with_both_protocols(false, async |world| {
+        let leader = start(world, &ABC).await;
+        let load = Load::start(world, &ABC).await;
+        let (node, id) = (world.node(leader), world.id(others(leader)[0]));
+        for delay_ms in 0..8 {
+            let (transfer, demotion) = tokio::join!(node.transfer_leadership(Some(id)), async {
+                pass(delay_ms).await;
+                node.demote(id).await
+            });
+            assert_eq!(demotion, Ok(()), "after {delay_ms} ms, the transfer: {transfer:?}");
+            assert_ne!(world.id(world.leader(&ABC).await), id);
+            node.promote(id).await.unwrap();
+        }
+        load.finish(world).await;
+    });
+}
+
+/// <https://github.com/tarantool/tarantool/issues/9855>
+#[test]
+fn a_transfer_without_a_target_moves_the_leadership_once() {
+    with_both_protocols(false, async |world| {
+        let before = start(world, &["a", "b"]).await;
+        let follower = if before == "a" { "b" } else { "a" };
+        world.network().repeats = true;
+        world.node(follower).transfer_leadership(None).await.unwrap();
+        pass(3000).await;
+        assert_eq!(world.leader(&["a", "b"]).await, follower);
+    });
+}
+
+/// <https://github.com/hashicorp/raft/issues/524>
+#[test]
+fn a_voter_that_was_demoted_while_cut_off_returns_quietly() {
+    with_both_protocols(false, async |world| {
+        let leader = start(world, &ABC).await;
+        let (absent, leadership) = (others(leader)[0], replica(world, leader).leadership().await.unwrap());
+        world.network().isolated.insert(absent);
+        for _ in 0..2 {
+            world.node(leader).demote(world.id(absent)).await.unwrap();
+            pass(3000).await;
+        }
+        world.network().isolated.clear();
+        world.write(absent, 1).await;
+        assert!(leadership.is_current());
+    });
+}
+
+/// <https://github.com/hashicorp/raft/pull/384>, <https://github.com/hashicorp/vault/pull/8547>
+#[test]
+fn a_late_listener_learns_that_the_leadership_was_lost_and_regained() {
+    with_both_protocols(false, async |world| {
+        let leader = start(world, &ABC).await;
+        let node = replica(world, leader);
+        let first = promptly("the notification", node.leadership()).await.unwrap();
+        node.transfer_leadership(None).await.unwrap();
+        node.transfer_leadership(Some(world.id(leader))).await.unwrap();
+        let second = promptly("the notification", node.leadership()).await.unwrap();
+        promptly("the loss", first.lost()).await;
+        assert!(second.term() > first.term() && second.is_current() && !first.is_current());
+    });
+}
+
+/// <https://github.com/hashicorp/raft/issues/509>, <https://github.com/eBay/NuRaft/pull/662>
+#[test]
+fn the_leadership_begins_after_the_log_is_replayed() {
+    with_both_protocols(false, async |world| {
+        start(world, &["a"]).await;
+        world.write("a", 5).await;
+        world.disks["a"].image().state = Default::default();
+        world.disks["a"].image().is_stalled = true;
+        open(world, "a", Start::Join).await;
+        let node = replica(world, "a");
+        let lead = async { node.leadership().await.map(|_| world.disks["a"].image().state.1.clone()) };
+        let (journal, ()) = tokio::join!(lead, async {
+            pass(15_000).await;
+            world.disks["a"].image().is_stalled = false;
+        });
+        world.verify_journal(&journal.unwrap());
+    });
+}
+
+#[test]
+fn being_cut_off_or_stopped_ends_the_leadership_and_all_waiting() {
+    with_both_protocols(false, async |world| {
+        let leader = start(world, &ABC).await;
+        let node = replica(world, leader);
+        let first = node.leadership().await.unwrap();
+        world.network().isolated.insert(leader);
+        timeout(Duration::from_secs(3), first.lost()).await.unwrap();
+        let (waited, ()) = promptly("the stop", async { tokio::join!(node.leadership(), node.stop()) }).await;
+        assert_eq!(waited.err(), Some(CallError::Stopped));
+        start(world, &["x"]).await;
+        let second = replica(world, "x").leadership().await.unwrap();
+        promptly("the stop", world.node("x").stop()).await;
+        assert!(!second.is_current() && !world.disks["x"].is_open());
+        promptly("the loss", second.lost()).await;
+    });
+}
+
+/// <https://github.com/hashicorp/consul/pull/5247>, <https://github.com/hashicorp/consul/pull/2911>
+#[test]
+fn a_leaders_task_that_cannot_start_passes_the_leadership_on() {
+    with_both_protocols(false, async |world| {
+        let able = others(start(world, &ABC).await)[1];
+        let running = Arc::new(());
+        let serve = async |address| loop {
+            let node = replica(world, address);
+            let task = node.while_leader(async |_| {
+                let _running = Arc::clone(&running);
+                assert_eq!(Arc::strong_count(&running), 2, "two tasks run at once");
+                if address != able {
+                    node.transfer_leadership(None).await.unwrap();
+                }
+                std::future::pending::<()>().await;
+            });
+            let _ended = task.await;
+            pass(1).await;
+        };
+        tokio::select! {
+            _ = async { tokio::join!(serve("a"), serve("b"), serve("c")) } => {}
+            () = pass(2000) => {}
+        }
+        assert_eq!(world.leader(&ABC).await, able);
+    });
+}
+
+/// <https://github.com/hashicorp/raft/issues/56>, <https://github.com/hashicorp/raft/issues/637>
+#[test]
+fn a_snapshot_succeeds_with_nothing_new_and_right_after_a_restart() {
+    with_both_protocols(false, async |world| {
+        let follower = others(start(world, &ABC).await)[0];
+        let (node, index) = (world.node(follower), world.node(follower).status().applied);
+        assert_eq!([node.snapshot().await, node.snapshot().await], [Ok(index), Ok(index)]);
+        assert!(world.disks[follower].image().snapshot.is_some());
+        world.network().isolated.insert(follower);
+        open(world, follower, Start::Join).await;
+        assert_eq!(promptly("the snapshot", world.node(follower).snapshot()).await, Ok(index));
+    });
+}
+
+/// <https://github.com/ipfs-cluster/ipfs-cluster/issues/275>,
+/// <https://github.com/databendlabs/openraft/issues/1829>
+#[test]
+fn snapshots_that_overlap_each_other_and_a_promotion_cover_what_was_applied() {
+    with_both_protocols(false, async |world| {
+        start(world, &ABC).await;
+        let (id, node) = (join(world, "a", "d").await, world.node("a"));
+        let load = Load::start(world, &["a"]).await;
+        let snapshots = async || {
+            for _ in 0..10 {
+                let applied = node.status().applied;
+                assert!(node.snapshot().await.unwrap() >= applied);
+                pass(1).await;
+            }
+        };
+        tokio::join!(node.promote(id), snapshots(), snapshots()).0.unwrap();
+        load.finish(world).await;
+        open(world, "a", Start::Join).await;
+        world.verify(&["a"]).await;
+    });
+}
+
 /// Callers that write all the time. Each write must succeed promptly.
 struct Load {
     vias: Vec<Address>,
@@ -334,6 +548,11 @@ async fn start_five(world: &mut World) -> (Address, Vec<Address>) {
 async fn join(world: &mut World, via: Address, address: Address) -> NodeId {
     open(world, address, Start::Join).await;
     world.node(via).add(address).await.unwrap()
+}
+
+fn replica(world: &World, address: Address) -> Replica<Journal> {
+    let Node::Tokio(replica) = world.node(address) else { panic!("another driver") };
+    replica
 }
 
 /// Unlike [`World::open`], this keeps the default settings for snapshots.
