@@ -191,8 +191,8 @@ impl<V: Service + Send + 'static> Replica<V> {
         self.node.ended().await
     }
 
-    /// Hands over the leadership, finishes the writes in flight, and waits until the stores and the service are
-    /// dropped. Keep your server running until then.
+    /// Hands over the leadership, gives the writes in flight up to three election timeouts, and waits until the
+    /// stores and the service are dropped. Keep your server running until then.
     pub async fn stop(&self) {
         self.node.stop().await;
     }

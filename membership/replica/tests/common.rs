@@ -109,6 +109,16 @@ impl World {
         }
     }
 
+    /// Unlike [`open`](Self::open), this keeps the default settings for snapshots.
+    pub(crate) async fn open_with_defaults(&mut self, address: Address, start: Start) {
+        let mut options = Options::new(address, start);
+        options.simulation_seed = Some(self.rng.next_u64());
+        match self.is_paxos {
+            true => self.open_with::<MultiPaxos<_>>(address, options).await.unwrap(),
+            false => self.open_with::<Raft<_>>(address, options).await.unwrap(),
+        };
+    }
+
     pub(crate) async fn open_with<L: ReplicatedLog<RosterHistory> + Send + 'static>(
         &mut self,
         address: Address,
@@ -234,6 +244,10 @@ impl World {
         let found =
             Wait::DEFAULT.every(Duration::from_millis(50)).eventually_async("a status", attempt).await;
         found.unwrap_or_else(|error| panic!("{error} in {:#?}", self.network().nodes))
+    }
+
+    pub(crate) fn pick<T: Clone>(&mut self, from: &[T]) -> T {
+        from[usize::try_from(self.rng.below(from.len() as u64)).unwrap()].clone()
     }
 
     pub(crate) fn node(&self, address: Address) -> Node {

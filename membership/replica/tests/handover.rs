@@ -1,13 +1,17 @@
 //! Changes of the leader and the voters under load. Time is virtual.
 
+use std::ops::ControlFlow;
 use std::time::Duration;
 
-use synod_replica::Start;
+use synod_replica::{CallError, Start};
+use tokio::sync::mpsc::unbounded_channel;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::Instant;
 
 use crate::common::disk::Image;
 use crate::common::load::{Load, pass};
-use crate::common::{ABC, Address, World, others, run, scenarios};
+use crate::common::node::Node;
+use crate::common::{ABC, Address, World, assert_says, others, run, scenarios};
 
 /// Makes a test for each protocol.
 macro_rules! in_virtual_time {
@@ -39,7 +43,11 @@ in_virtual_time! {
     a_leader_that_only_one_follower_cannot_reach_stays,
 }
 
-scenarios!(the_only_voter_answers_its_writes_before_it_stops);
+scenarios!(
+    the_only_voter_answers_its_writes_before_it_stops,
+    any_member_transfers_demotes_and_takes_a_snapshot,
+    a_task_runs_only_while_its_node_leads,
+);
 
 /// Returns the leader. Snapshots are as rare as by default.
 async fn cluster(world: &mut World, list: &[Address], round_trip_ms: u64) -> Address {
@@ -60,7 +68,7 @@ async fn a_leader_that_stops_under_load_hands_over_and_every_write_has_a_known_o
     world.verify(&others(leader)).await;
 }
 
-async fn promote_under_load(world: &mut World, leader: Address) -> Result<(), synod_replica::CallError> {
+async fn promote_under_load(world: &mut World, leader: Address) -> Result<(), CallError> {
     world.open_on("d", Image::default(), Start::Join).await.unwrap();
     let id = world.node(leader).add("d").await.unwrap();
     let load = Load::start(world, &[leader], 1000, 1000);
@@ -86,7 +94,7 @@ async fn a_learner_that_falls_behind_is_not_promoted(world: &mut World) {
     cluster(world, &["a"], 40).await;
     world.disks["a"].image().sync = Duration::from_millis(200);
     world.network().rate = Some(1_000_000);
-    crate::common::assert_says(promote_under_load(world, "a").await, "not caught up");
+    assert_says(promote_under_load(world, "a").await, "not caught up");
 }
 
 async fn a_ready_follower_takes_over_instead_of_one_that_replays_its_log(world: &mut World) {
@@ -99,6 +107,10 @@ async fn a_ready_follower_takes_over_instead_of_one_that_replays_its_log(world: 
         let image = Image { state: Default::default(), replay, ..world.crash(replaying) };
         world.open_on(replaying, image, Start::Join).await.unwrap();
         pass(500).await;
+        let members = world.node(ready).members().await.unwrap();
+        let applied = |address| members.iter().find(|it| it.address == address).unwrap().applied.unwrap();
+        assert!(applied(replaying) < applied(ready) && applied(ready) == applied(leader), "{members:?}");
+        assert_says(world.node(ready).transfer(Some(world.id(replaying))).await, "hasn't caught up");
         world.node(leader).stop().await;
         assert_eq!(world.leader(&others(leader)).await, ready);
         world.try_write(ready).await.unwrap();
@@ -146,12 +158,73 @@ async fn the_only_voter_answers_its_writes_before_it_stops(world: &mut World) {
     if !world.is_blocking {
         world.disks["a"].image().sync = Duration::from_millis(100);
     }
-    let writes = tokio::task::JoinSet::from_iter((100..120_u64).map(|number| {
+    let writes = JoinSet::from_iter((100..120_u64).map(|number| {
         let node = world.node("a");
         async move { node.propose(number.to_le_bytes().to_vec()).await }
     }));
     pass(1).await;
     world.node("a").stop().await;
     let errors = Vec::from_iter(writes.join_all().await.into_iter().filter_map(Result::err));
-    assert!(errors.iter().all(|it| *it == synod_replica::CallError::Stopped), "{errors:?}");
+    assert!(errors.iter().all(|it| *it == CallError::Stopped), "{errors:?}");
+}
+
+async fn any_member_transfers_demotes_and_takes_a_snapshot(world: &mut World) {
+    let old = cluster(world, &ABC, 0).await;
+    let [via, new] = others(old);
+    world.node(via).transfer(Some(world.id(new))).await.unwrap();
+    assert_eq!(world.leader(&ABC).await, new);
+    world.node(via).demote(world.id(new)).await.unwrap();
+    let members = world.node(via).members().await.unwrap();
+    assert!(members.iter().all(|it| it.is_voter == (it.address != new)), "{members:?}");
+    assert_says(world.node(via).transfer(Some(world.id(new))).await, "is a learner");
+
+    world.write(via, 3).await;
+    world.verify(&ABC).await;
+    assert_eq!(world.disks[new].image().snapshot, None);
+    let applied = world.node(new).status().applied;
+    let index = world.node(new).snapshot().await.unwrap();
+    assert!(index >= applied && world.disks[new].image().snapshot.as_ref().unwrap().0.at.index == index);
+    assert!(world.node(new).snapshot().await.unwrap() >= index);
+}
+
+async fn a_task_runs_only_while_its_node_leads(world: &mut World) {
+    let mut leader = cluster(world, &ABC, 0).await;
+    let (steps, mut taken) = unbounded_channel();
+    let tasks = JoinSet::from_iter(ABC.map(|address| {
+        let (node, steps) = (world.node(address), steps.clone());
+        let step = move || steps.send(address).unwrap();
+        async move {
+            match node {
+                Node::Tokio(it) => {
+                    it.while_leader(|| async {
+                        step();
+                        std::future::pending::<()>().await
+                    })
+                    .await
+                }
+                Node::Blocking(it) => {
+                    let once = move || {
+                        step();
+                        ControlFlow::Continue(())
+                    };
+                    spawn_blocking(move || it.while_leader(Duration::MAX, once)).await.unwrap()
+                }
+            }
+        }
+    }));
+    for _ in 0..3 {
+        assert_eq!(taken.recv().await, Some(leader));
+        let term = world.node(leader).elected().await.unwrap();
+        if let Node::Blocking(node) = world.node(leader) {
+            assert!(!node.deposed(term, Duration::ZERO));
+        }
+        world.node(leader).transfer(None).await.unwrap();
+        leader = world.leader(&ABC).await;
+        assert!(world.node(leader).elected().await.unwrap() > term);
+    }
+    assert_eq!(taken.recv().await, Some(leader));
+    for address in others(leader).into_iter().chain([leader]) {
+        world.node(address).stop().await;
+    }
+    assert_eq!((tasks.join_all().await, taken.is_empty()), (vec![None; 3], true));
 }

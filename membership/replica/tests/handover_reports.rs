@@ -2,24 +2,22 @@
 //! and the default options, in virtual time.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use synod_paxos::log::MultiPaxos;
-use synod_raft::Raft;
-use synod_replica::{CallError, Options, Replica, Start};
+use synod_replica::{CallError, Replica, Start};
 use synod_transport::ids::NodeId;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 
-use crate::common::disk::{Journal, number};
+use crate::common::disk::Journal;
+use crate::common::load::{Load, pass};
 use crate::common::node::Node;
 use crate::common::{ABC, Address, World, founders, others, with_both_protocols};
 
 const FIVE: [Address; 5] = ["a", "b", "c", "d", "e"];
 
 /// Whatever takes less has waited for no election timeout.
-const PROMPT: Duration = Duration::from_millis(700);
+const PROMPT_MS: u64 = 700;
+const PROMPT: Duration = Duration::from_millis(PROMPT_MS);
 
 /// <https://github.com/etcd-io/etcd/issues/15702>
 #[test]
@@ -127,10 +125,10 @@ fn a_leader_that_exits_after_its_stop_has_answered_all_forwarded_writes() {
         for one_way_ms in [0, 5, 40] {
             let leader = start(world, &ABC).await;
             world.network().one_way = Duration::from_millis(one_way_ms);
-            let load = Load::start(world, &others(leader)).await;
+            let load = load(world, &others(leader)).await;
             world.node(leader).stop().await;
             world.crash(leader);
-            load.finish(world).await;
+            finish(load, world, &others(leader)).await;
         }
     });
 }
@@ -141,14 +139,14 @@ fn a_rolling_restart_without_pauses_needs_no_election_timeout() {
     with_both_protocols(false, async |world| {
         start(world, &ABC).await;
         join(world, "a", "d").await;
-        let load = Load::start(world, &["d"]).await;
+        let load = load(world, &["d"]).await;
         for address in ["a", "b", "c", "c", "b", "a", "b", "a", "c"] {
             world.node(address).stop().await;
             pass(50).await;
-            open(world, address, Start::Join).await;
+            world.open_with_defaults(address, Start::Join).await;
             world.verify(&[address]).await;
         }
-        load.finish(world).await;
+        finish(load, world, &["d"]).await;
     });
 }
 
@@ -174,11 +172,11 @@ fn the_only_voter_is_replaced_right_after_a_promotion() {
     with_both_protocols(false, async |world| {
         start(world, &["a"]).await;
         let (old, new) = (world.id("a"), join(world, "a", "b").await);
-        let load = Load::start(world, &["b"]).await;
+        let load = load(world, &["b"]).await;
         world.node("a").promote(new).await.unwrap();
         promptly("the removal", world.node("a").remove(old)).await.unwrap();
         world.crash("a");
-        load.finish(world).await;
+        finish(load, world, &["b"]).await;
     });
 }
 
@@ -193,9 +191,9 @@ fn the_only_follower_that_applies_succeeds_a_removed_leader() {
         }
         world.write(leader, 3).await;
         pass(3000).await;
-        let load = Load::start(world, &[ready]).await;
+        let load = load(world, &[ready]).await;
         world.node(leader).remove(world.id(leader)).await.unwrap();
-        load.finish(world).await;
+        finish(load, world, &[ready]).await;
         assert_eq!(world.node(ready).status().leader, Some(world.id(ready)));
     });
 }
@@ -212,7 +210,7 @@ fn a_new_learner_is_promoted_in_one_call_while_the_leader_stops() {
                 world.node(leader).stop().await;
             });
             assert_eq!(outcome, Ok(()));
-            open(world, leader, Start::Join).await;
+            world.open_with_defaults(leader, Start::Join).await;
             node.remove(id).await.unwrap();
         }
     });
@@ -236,7 +234,7 @@ fn the_leader_and_a_follower_are_killed_together() {
 fn a_killed_leader_that_is_back_at_once_is_replaced_promptly() {
     with_both_protocols(false, async |world| {
         let leader = start(world, &ABC).await;
-        open(world, leader, Start::Join).await;
+        world.open_with_defaults(leader, Start::Join).await;
         promptly("the failover", world.write(others(leader)[0], 1)).await;
     });
 }
@@ -250,7 +248,7 @@ fn followers_that_are_killed_and_return_cause_no_election() {
         for (address, down_ms) in others(leader).into_iter().flat_map(|it| [(it, 0), (it, 3000)]) {
             world.crash(address);
             pass(down_ms).await;
-            open(world, address, Start::Join).await;
+            world.open_with_defaults(address, Start::Join).await;
             world.write(address, 1).await;
         }
         assert_eq!(world.node(leader).status().last.term, term);
@@ -262,12 +260,12 @@ fn followers_that_are_killed_and_return_cause_no_election() {
 fn under_load_a_transfer_through_any_member_returns_once_its_target_leads() {
     with_both_protocols(false, async |world| {
         start(world, &ABC).await;
-        let load = Load::start(world, &ABC).await;
+        let load = load(world, &ABC).await;
         for (via, to) in ABC.into_iter().flat_map(|via| ABC.map(|to| (via, world.id(to)))) {
-            promptly("the transfer", world.node(via).transfer_leadership(Some(to))).await.unwrap();
+            promptly("the transfer", world.node(via).transfer(Some(to))).await.unwrap();
             assert_eq!(world.node(via).status().leader, Some(to));
         }
-        load.finish(world).await;
+        finish(load, world, &ABC).await;
     });
 }
 
@@ -278,14 +276,14 @@ fn a_needless_or_impossible_transfer_is_answered_at_once() {
     with_both_protocols(false, async |world| {
         start(world, &["a"]).await;
         let (learner, node) = (join(world, "a", "b").await, world.node("b"));
-        let (leadership, own) = (replica(world, "a").leadership().await.unwrap(), world.id("a"));
-        assert_eq!(promptly("the transfer", node.transfer_leadership(Some(own))).await, Ok(()));
+        let (term, own) = (replica(world, "a").elected().await.unwrap(), world.id("a"));
+        assert_eq!(promptly("the transfer", node.transfer(Some(own))).await, Ok(()));
         for to in [Some(learner), Some(9.into()), None] {
-            let outcome = promptly("the refusal", node.transfer_leadership(to)).await;
+            let outcome = promptly("the refusal", node.transfer(to)).await;
             assert!(matches!(outcome, Err(CallError::Refused(_))), "{to:?}: {outcome:?}");
         }
         assert!(matches!(promptly("the refusal", node.demote(own)).await, Err(CallError::Refused(_))));
-        assert!(leadership.is_current());
+        assert_eq!(promptly("the notification", replica(world, "a").elected()).await, Ok(term));
     });
 }
 
@@ -297,11 +295,11 @@ fn a_transfer_to_a_dead_or_hanging_voter_holds_up_no_write() {
         let ids = [0, 1, 2].map(|it| Some(world.id(followers[it])));
         world.crash(followers[0]);
         world.network().isolated.insert(followers[1]);
-        let (node, load) = (world.node(leader), Load::start(world, &[leader]).await);
-        node.transfer_leadership(ids[0]).await.unwrap_err();
-        node.transfer_leadership(ids[1]).await.unwrap_err();
-        promptly("the next transfer", node.transfer_leadership(ids[2])).await.unwrap();
-        load.finish(world).await;
+        let (node, load) = (world.node(leader), load(world, &[leader]).await);
+        node.transfer(ids[0]).await.unwrap_err();
+        node.transfer(ids[1]).await.unwrap_err();
+        promptly("the next transfer", node.transfer(ids[2])).await.unwrap();
+        finish(load, world, &[leader]).await;
     });
 }
 
@@ -310,10 +308,10 @@ fn a_transfer_to_a_dead_or_hanging_voter_holds_up_no_write() {
 fn the_target_of_a_transfer_is_demoted_meanwhile() {
     with_both_protocols(false, async |world| {
         let leader = start(world, &ABC).await;
-        let load = Load::start(world, &ABC).await;
+        let load = load(world, &ABC).await;
         let (node, id) = (world.node(leader), world.id(others(leader)[0]));
         for delay_ms in 0..8 {
-            let (transfer, demotion) = tokio::join!(node.transfer_leadership(Some(id)), async {
+            let (transfer, demotion) = tokio::join!(node.transfer(Some(id)), async {
                 pass(delay_ms).await;
                 node.demote(id).await
             });
@@ -321,7 +319,7 @@ fn the_target_of_a_transfer_is_demoted_meanwhile() {
             assert_ne!(world.id(world.leader(&ABC).await), id);
             node.promote(id).await.unwrap();
         }
-        load.finish(world).await;
+        finish(load, world, &ABC).await;
     });
 }
 
@@ -332,7 +330,7 @@ fn a_transfer_without_a_target_moves_the_leadership_once() {
         let before = start(world, &["a", "b"]).await;
         let follower = if before == "a" { "b" } else { "a" };
         world.network().repeats = true;
-        world.node(follower).transfer_leadership(None).await.unwrap();
+        world.node(follower).transfer(None).await.unwrap();
         pass(3000).await;
         assert_eq!(world.leader(&["a", "b"]).await, follower);
     });
@@ -343,7 +341,7 @@ fn a_transfer_without_a_target_moves_the_leadership_once() {
 fn a_voter_that_was_demoted_while_cut_off_returns_quietly() {
     with_both_protocols(false, async |world| {
         let leader = start(world, &ABC).await;
-        let (absent, leadership) = (others(leader)[0], replica(world, leader).leadership().await.unwrap());
+        let (absent, term) = (others(leader)[0], replica(world, leader).elected().await.unwrap());
         world.network().isolated.insert(absent);
         for _ in 0..2 {
             world.node(leader).demote(world.id(absent)).await.unwrap();
@@ -351,7 +349,7 @@ fn a_voter_that_was_demoted_while_cut_off_returns_quietly() {
         }
         world.network().isolated.clear();
         world.write(absent, 1).await;
-        assert!(leadership.is_current());
+        assert_eq!(promptly("the notification", replica(world, leader).elected()).await, Ok(term));
     });
 }
 
@@ -361,12 +359,12 @@ fn a_late_listener_learns_that_the_leadership_was_lost_and_regained() {
     with_both_protocols(false, async |world| {
         let leader = start(world, &ABC).await;
         let node = replica(world, leader);
-        let first = promptly("the notification", node.leadership()).await.unwrap();
-        node.transfer_leadership(None).await.unwrap();
-        node.transfer_leadership(Some(world.id(leader))).await.unwrap();
-        let second = promptly("the notification", node.leadership()).await.unwrap();
-        promptly("the loss", first.lost()).await;
-        assert!(second.term() > first.term() && second.is_current() && !first.is_current());
+        let first = promptly("the notification", node.elected()).await.unwrap();
+        node.transfer(None).await.unwrap();
+        node.transfer(Some(world.id(leader))).await.unwrap();
+        let second = promptly("the notification", node.elected()).await.unwrap();
+        promptly("the loss", node.deposed(first)).await;
+        assert!(second > first && timeout(Duration::from_secs(5), node.deposed(second)).await.is_err());
     });
 }
 
@@ -378,9 +376,9 @@ fn the_leadership_begins_after_the_log_is_replayed() {
         world.write("a", 5).await;
         world.disks["a"].image().state = Default::default();
         world.disks["a"].image().is_stalled = true;
-        open(world, "a", Start::Join).await;
+        world.open_with_defaults("a", Start::Join).await;
         let node = replica(world, "a");
-        let lead = async { node.leadership().await.map(|_| world.disks["a"].image().state.1.clone()) };
+        let lead = async { node.elected().await.map(|_| world.disks["a"].image().state.1.clone()) };
         let (journal, ()) = tokio::join!(lead, async {
             pass(15_000).await;
             world.disks["a"].image().is_stalled = false;
@@ -394,16 +392,16 @@ fn being_cut_off_or_stopped_ends_the_leadership_and_all_waiting() {
     with_both_protocols(false, async |world| {
         let leader = start(world, &ABC).await;
         let node = replica(world, leader);
-        let first = node.leadership().await.unwrap();
+        let first = node.elected().await.unwrap();
         world.network().isolated.insert(leader);
-        timeout(Duration::from_secs(3), first.lost()).await.unwrap();
-        let (waited, ()) = promptly("the stop", async { tokio::join!(node.leadership(), node.stop()) }).await;
+        timeout(Duration::from_secs(3), node.deposed(first)).await.unwrap();
+        let (waited, ()) = promptly("the stop", async { tokio::join!(node.elected(), node.stop()) }).await;
         assert_eq!(waited.err(), Some(CallError::Stopped));
         start(world, &["x"]).await;
-        let second = replica(world, "x").leadership().await.unwrap();
+        let second = replica(world, "x").elected().await.unwrap();
         promptly("the stop", world.node("x").stop()).await;
-        assert!(!second.is_current() && !world.disks["x"].is_open());
-        promptly("the loss", second.lost()).await;
+        assert!(!world.disks["x"].is_open());
+        promptly("the loss", replica(world, "x").deposed(second)).await;
     });
 }
 
@@ -415,11 +413,11 @@ fn a_leaders_task_that_cannot_start_passes_the_leadership_on() {
         let running = Arc::new(());
         let serve = async |address| loop {
             let node = replica(world, address);
-            let task = node.while_leader(async |_| {
+            let task = node.while_leader(async || {
                 let _running = Arc::clone(&running);
                 assert_eq!(Arc::strong_count(&running), 2, "two tasks run at once");
                 if address != able {
-                    node.transfer_leadership(None).await.unwrap();
+                    node.transfer(None).await.unwrap();
                 }
                 std::future::pending::<()>().await;
             });
@@ -443,7 +441,7 @@ fn a_snapshot_succeeds_with_nothing_new_and_right_after_a_restart() {
         assert_eq!([node.snapshot().await, node.snapshot().await], [Ok(index), Ok(index)]);
         assert!(world.disks[follower].image().snapshot.is_some());
         world.network().isolated.insert(follower);
-        open(world, follower, Start::Join).await;
+        world.open_with_defaults(follower, Start::Join).await;
         assert_eq!(promptly("the snapshot", world.node(follower).snapshot()).await, Ok(index));
     });
 }
@@ -455,7 +453,7 @@ fn snapshots_that_overlap_each_other_and_a_promotion_cover_what_was_applied() {
     with_both_protocols(false, async |world| {
         start(world, &ABC).await;
         let (id, node) = (join(world, "a", "d").await, world.node("a"));
-        let load = Load::start(world, &["a"]).await;
+        let load = load(world, &["a"]).await;
         let snapshots = async || {
             for _ in 0..10 {
                 let applied = node.status().applied;
@@ -464,54 +462,24 @@ fn snapshots_that_overlap_each_other_and_a_promotion_cover_what_was_applied() {
             }
         };
         tokio::join!(node.promote(id), snapshots(), snapshots()).0.unwrap();
-        load.finish(world).await;
-        open(world, "a", Start::Join).await;
+        finish(load, world, &["a"]).await;
+        world.open_with_defaults("a", Start::Join).await;
         world.verify(&["a"]).await;
     });
 }
 
-/// Callers that write all the time. Each write must succeed promptly.
-struct Load {
-    vias: Vec<Address>,
-    is_over: Arc<AtomicBool>,
-    callers: JoinSet<Vec<Write>>,
+/// Three callers on each of these nodes.
+async fn load(world: &World, via: &[Address]) -> Load {
+    let load = Load::start(world, via, 3 * via.len(), 8);
+    pass(100).await;
+    load
 }
 
-/// Its number, the length of the journal after it, and how long it took.
-type Write = (u64, Result<u64, CallError>, Duration);
-
-impl Load {
-    async fn start(world: &mut World, vias: &[Address]) -> Self {
-        let mut load = Self { vias: vias.to_vec(), is_over: Arc::default(), callers: JoinSet::new() };
-        for (via, pause_ms) in vias.iter().flat_map(|it| [(it, 3), (it, 7), (it, 11)]) {
-            let (node, is_over, first) = (world.node(via), Arc::clone(&load.is_over), world.written + 1);
-            world.written += 1_000_000;
-            load.callers.spawn(async move {
-                let mut writes = Vec::new();
-                for it in (first..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                    let begun = Instant::now();
-                    let outcome = node.propose(it.to_le_bytes().to_vec()).await;
-                    writes.push((it, outcome.map(|reply| number(&reply)), begun.elapsed()));
-                    pass(pause_ms).await;
-                }
-                writes
-            });
-        }
-        pass(200).await;
-        load
-    }
-
-    async fn finish(self, world: &mut World) {
-        pass(200).await;
-        self.is_over.store(true, Ordering::Relaxed);
-        for (number, outcome, took) in self.callers.join_all().await.into_iter().flatten() {
-            let one_way = world.network().one_way;
-            let len = outcome.unwrap_or_else(|error| panic!("over links of {one_way:?}: {error}"));
-            world.acknowledged.push((number, len));
-            assert!(took < PROMPT, "a write took {took:?}");
-        }
-        world.verify(&self.vias).await;
-    }
+/// Each write must have succeeded, without a long gap.
+async fn finish(load: Load, world: &mut World, via: &[Address]) {
+    pass(100).await;
+    load.end(world).await.assert_undisturbed(PROMPT_MS);
+    world.verify(via).await;
 }
 
 async fn stop_and_write(world: &mut World, leader: Address, via: Address) {
@@ -532,7 +500,7 @@ async fn promptly<T>(what: &str, call: impl Future<Output = T>) -> T {
 /// Starts or restarts these nodes, lets them settle, and returns the leader.
 async fn start(world: &mut World, list: &[Address]) -> Address {
     for address in list {
-        open(world, address, founders(list)).await;
+        world.open_with_defaults(address, founders(list)).await;
     }
     world.write(list[0], 1).await;
     pass(1000).await;
@@ -546,26 +514,11 @@ async fn start_five(world: &mut World) -> (Address, Vec<Address>) {
 }
 
 async fn join(world: &mut World, via: Address, address: Address) -> NodeId {
-    open(world, address, Start::Join).await;
+    world.open_with_defaults(address, Start::Join).await;
     world.node(via).add(address).await.unwrap()
 }
 
 fn replica(world: &World, address: Address) -> Replica<Journal> {
     let Node::Tokio(replica) = world.node(address) else { panic!("another driver") };
     replica
-}
-
-/// Unlike [`World::open`], this keeps the default settings for snapshots.
-async fn open(world: &mut World, address: Address, start: Start) {
-    let mut options = Options::new(address, start);
-    options.simulation_seed = Some(world.rng.next_u64());
-    match world.is_paxos {
-        true => world.open_with::<MultiPaxos<_>>(address, options).await.unwrap(),
-        false => world.open_with::<Raft<_>>(address, options).await.unwrap(),
-    };
-}
-
-/// Lets virtual time pass.
-async fn pass(time_ms: u64) {
-    sleep_until(Instant::now() + Duration::from_millis(time_ms)).await;
 }

@@ -10,6 +10,7 @@ mod latency;
 mod log;
 mod opening;
 mod operating;
+mod planned;
 mod reports;
 mod simulation;
 mod slow_log;

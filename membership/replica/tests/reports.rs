@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use synod_paxos::log::MultiPaxos;
-use synod_raft::Raft;
-use synod_replica::{Options, Start};
+use synod_replica::Start;
 use synod_transport::ids::NodeId;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::common::disk::{Disk, Image, Journal};
+use crate::common::load::pass;
 use crate::common::{ABC, Address, World, assert_says, founders, others, with_both_protocols};
 
 /// <https://github.com/databendlabs/openraft/issues/1535>
@@ -19,8 +18,8 @@ fn every_node_always_starts_with_the_whole_list() {
         bootstrap(world, &ABC).await;
         world.write("a", 3).await;
         let (id, list) = (world.id("a"), founders(&["a", "b", "c", "d"]));
-        open(world, "b", list.clone()).await;
-        open(world, "c", list.clone()).await;
+        world.open_with_defaults("b", list.clone()).await;
+        world.open_with_defaults("c", list.clone()).await;
         for address in ["a", "d"] {
             open_on(world, address, Image::default(), list.clone()).await;
         }
@@ -64,7 +63,7 @@ fn all_addresses_change_and_the_cluster_is_recovered() {
         }
         let best = moved.into_iter().max_by_key(|it| world.node(it).status().last).unwrap();
         assert_says(world.try_write("x").await, "nothing was done");
-        open(world, best, recovery(world, best)).await;
+        world.open_with_defaults(best, recovery(world, best)).await;
         world.verify(&[best]).await;
     });
 }
@@ -82,7 +81,7 @@ fn a_member_returns_to_a_leader_that_it_has_never_heard_of() {
         world.write("d", 3).await;
         world.crash("a");
         world.crash("b");
-        open(world, "c", founders(&ABC)).await;
+        world.open_with_defaults("c", founders(&ABC)).await;
         world.write("c", 1).await;
         world.verify(&["c", "d", "e"]).await;
     });
@@ -107,7 +106,7 @@ fn several_nodes_are_added_and_promoted_at_once() {
         bootstrap(world, &["a"]).await;
         world.write("a", 100).await;
         for address in ["b", "c", "d"] {
-            open(world, address, Start::Join).await;
+            world.open_with_defaults(address, Start::Join).await;
         }
         let node = world.node("a");
         let enrol = async |address| node.promote(node.add(address).await.unwrap()).await.unwrap();
@@ -127,7 +126,7 @@ fn a_member_that_was_removed_while_down_returns() {
         world.crash("c");
         world.node("a").remove(id).await.unwrap();
         let term = world.node("a").status().last.term;
-        open(world, "c", founders(&ABC)).await;
+        world.open_with_defaults("c", founders(&ABC)).await;
         assert_says(world.try_write("c").await, "was removed");
         assert_eq!(world.node("a").status().last.term, term);
         assert_ne!(join(world, "a", "c").await, id);
@@ -177,7 +176,7 @@ fn two_survivors_recover_and_the_setting_stays() {
         let start = recovery(world, "a");
         world.crash("b");
         for address in ["a", "b"] {
-            open(world, address, start.clone()).await;
+            world.open_with_defaults(address, start.clone()).await;
         }
         for address in ["b", "c"] {
             assert_says(world.node("a").add(address).await, "another cluster");
@@ -185,7 +184,7 @@ fn two_survivors_recover_and_the_setting_stays() {
             world.node("a").promote(id).await.unwrap();
         }
         for address in ABC {
-            open(world, address, start.clone()).await;
+            world.open_with_defaults(address, start.clone()).await;
             world.write(address, 1).await;
         }
         world.verify(&ABC).await;
@@ -236,7 +235,7 @@ fn a_read_outlasts_a_hanging_leader() {
 #[test]
 fn a_waiting_a_refused_and_a_failed_node_release_their_stores() {
     with_both_protocols(false, async |world| {
-        open(world, "a", founders(&ABC)).await;
+        world.open_with_defaults("a", founders(&ABC)).await;
         world.node("a").stop().await;
         assert!(!world.disks["a"].is_open());
         world.open("b", founders(&["a"])).await.unwrap_err();
@@ -304,7 +303,7 @@ fn a_founder_restarts_at_any_moment_of_the_bootstrap() {
                 open_on(world, address, Image::default(), founders(&ABC)).await;
             }
             pass(delay_ms).await;
-            open(world, victim, founders(&ABC)).await;
+            world.open_with_defaults(victim, founders(&ABC)).await;
             world.leader(&ABC).await;
         }
     });
@@ -342,7 +341,7 @@ fn a_copy_of_the_only_voter_leaves_its_learner_alone() {
 fn a_founder_listed_by_a_later_node_gets_advice() {
     with_both_protocols(false, async |world| {
         bootstrap(world, &ABC).await;
-        open(world, "d", founders(&["a", "b", "c", "d"])).await;
+        world.open_with_defaults("d", founders(&["a", "b", "c", "d"])).await;
         assert_says(world.try_write("d").await, "add");
     });
 }
@@ -368,7 +367,7 @@ fn a_new_node_restarts_at_any_moment_of_its_join() {
             let enrol = async || node.promote(node.add("d").await?).await;
             let _interrupted = tokio::join!(enrol(), async {
                 pass(delay_ms).await;
-                open(world, "d", Start::Join).await;
+                world.open_with_defaults("d", Start::Join).await;
             });
             assert_eq!(enrol().await, Ok(()), "after {delay_ms} ms");
             node.remove(world.id("d")).await.unwrap();
@@ -404,7 +403,7 @@ fn a_write_after_a_quick_restart_of_the_leader_succeeds() {
     with_both_protocols(false, async |world| {
         bootstrap(world, &ABC).await;
         let leader = world.leader(&ABC).await;
-        open(world, leader, Start::Join).await;
+        world.open_with_defaults(leader, Start::Join).await;
         pass(300).await;
         world.try_write(others(leader)[0]).await.unwrap();
     });
@@ -441,7 +440,7 @@ fn deploys_under_load_fail_no_write() {
                 }
             );
             assert!(begun.elapsed() < Duration::from_secs(1), "deploy {deploy}: {:?}", begun.elapsed());
-            open(world, leader, founders(&ABC)).await;
+            world.open_with_defaults(leader, founders(&ABC)).await;
             pass(500).await;
         }
         world.verify(&ABC).await;
@@ -450,7 +449,7 @@ fn deploys_under_load_fail_no_write() {
 
 async fn bootstrap(world: &mut World, list: &[Address]) {
     for address in list {
-        open(world, address, founders(list)).await;
+        world.open_with_defaults(address, founders(list)).await;
     }
     world.leader(list).await;
 }
@@ -463,24 +462,9 @@ async fn join(world: &mut World, via: Address, address: Address) -> NodeId {
 
 async fn open_on(world: &mut World, address: Address, image: Image, start: Start) {
     world.disks.insert(address, Disk::with(image));
-    open(world, address, start).await;
-}
-
-/// Unlike [`World::open`], this keeps the default settings for snapshots.
-async fn open(world: &mut World, address: Address, start: Start) {
-    let mut options = Options::new(address, start);
-    options.simulation_seed = Some(world.rng.next_u64());
-    match world.is_paxos {
-        true => world.open_with::<MultiPaxos<_>>(address, options).await.unwrap(),
-        false => world.open_with::<Raft<_>>(address, options).await.unwrap(),
-    };
+    world.open_with_defaults(address, start).await;
 }
 
 fn recovery(world: &World, survivor: Address) -> Start {
     Start::Recover(world.node(survivor).status().cluster.unwrap())
-}
-
-/// Lets virtual time pass.
-async fn pass(time_ms: u64) {
-    sleep_until(Instant::now() + Duration::from_millis(time_ms)).await;
 }

@@ -68,7 +68,7 @@ async fn history(world: &mut World) -> Vec<&'static str> {
     write_some(world, "a").await;
     let foreign = BTreeMap::from(ABC.map(|it| (it, world.crash(it))));
     (world.disks, world.acknowledged) = Default::default();
-    let (chaos, count) = (Rng::new(world.rng.next_u64()), pick(world, &[1, 2, 3]));
+    let (chaos, count) = (Rng::new(world.rng.next_u64()), world.pick(&[1, 2, 3]));
     world.network().chaos = Some(chaos);
     world.bootstrap(&ABC[..count]).await;
     for address in &ABC[count..] {
@@ -77,7 +77,7 @@ async fn history(world: &mut World) -> Vec<&'static str> {
     let mut outcomes = Vec::new();
     for _ in 0..4 {
         world.verify(&ABC).await;
-        let victim = pick(world, &ABC);
+        let victim = world.pick(&ABC);
         outcomes.push(match world.rng.below(10) {
             0 => recover(world, victim).await,
             _ => episode(world, victim, &foreign[victim]).await,
@@ -92,10 +92,10 @@ async fn episode(world: &mut World, victim: Address, foreign: &Image) -> &'stati
     use Source::{Foreign, Lost, Older, Own, Peer};
     let (before, older) = (world.node(victim).status(), world.disks[victim].image().clone());
     let (witness, laggard) =
-        pick(world, &[(0, 1), (1, 0)].map(|(a, b)| (others(victim)[a], others(victim)[b])));
+        world.pick(&[(0, 1), (1, 0)].map(|(a, b)| (others(victim)[a], others(victim)[b])));
     let kinds = [Own, Lost, Older, Peer, Foreign];
-    let (main, other) = (pick(world, &kinds), pick(world, &kinds));
-    let sources = [(); 3].map(|()| pick(world, &[main, main, main, other, Own]));
+    let (main, other) = (world.pick(&kinds), world.pick(&kinds));
+    let sources = [(); 3].map(|()| world.pick(&[main, main, main, other, Own]));
     // An older log is safe only if all other voters have what it lacks.
     let lags = sources[0] != Older;
     world.network().isolated.extend(lags.then_some(laggard));
@@ -103,13 +103,13 @@ async fn episode(world: &mut World, victim: Address, foreign: &Image) -> &'stati
     if !lags {
         world.verify(&ABC).await;
     }
-    let (own, peer) = (world.crash(victim), pick(world, &others(victim)));
+    let (own, peer) = (world.crash(victim), world.pick(&others(victim)));
     let peer = world.disks[peer].image().clone();
     let [log, snapshot, state] =
         sources.map(|it| [&own, &Image::default(), &older, &peer, foreign][it as usize].clone());
     let mut image = Image { snapshot: snapshot.snapshot, state: state.state, ..log };
     let lists = [&[victim][..], &[victim, laggard], &ABC, &[victim, "x"]].map(founders);
-    let mut start = pick(world, &[&lists[..], &[Start::Join]].concat());
+    let mut start = world.pick(&[&lists[..], &[Start::Join]].concat());
     if is_undetectable(&image, sources, start == lists[0]) {
         (image.state, start) = (Default::default(), Start::Join);
     }
@@ -130,7 +130,7 @@ async fn episode(world: &mut World, victim: Address, foreign: &Image) -> &'stati
         Ok(_) if sources[0] == Own => return "served",
         Ok(_) => "rolled back",
     };
-    if outcome != "rolled back" && pick(world, &[true, false]) {
+    if outcome != "rolled back" && world.pick(&[true, false]) {
         world.open_on(victim, own, founders(&[victim])).await.unwrap();
     } else {
         world.insist(witness, async |node| node.remove(before.id.unwrap()).await).await;
@@ -177,10 +177,6 @@ async fn recover(world: &mut World, survivor: Address) -> &'static str {
 }
 
 async fn write_some(world: &mut World, via: Address) {
-    let count = pick(world, &[1, 3, 9, 18]);
+    let count = world.pick(&[1, 3, 9, 18]);
     world.write(via, count).await;
-}
-
-fn pick<T: Clone>(world: &mut World, from: &[T]) -> T {
-    from[usize::try_from(world.rng.below(from.len() as u64)).unwrap()].clone()
 }

@@ -124,7 +124,9 @@ impl Node {
         if to == own {
             return self.perform(call, timeout).await;
         }
-        if !self.state().peers.all.get(&to.id).is_some_and(|it| it.takes_calls) {
+        let call_in_progress =
+            self.state().peers.all.get(&to.id).filter(|it| it.takes_calls).map(|it| it.calls.begin());
+        if call_in_progress.is_none() {
             return Err(CallError::Unavailable(format!("the leader at {address:?} is silent")));
         }
         let is_of_release_6 = |it: &Peer| it.presence().is_some_and(|it| it.activity.is_none());
@@ -135,6 +137,7 @@ impl Node {
                 "the leader at {address:?} runs release 6; upgrade it first"
             )));
         }
+        let _write = matches!(call, Call::Propose(_)).then(|| self.begin_write()).transpose()?;
         let request = Request::Call { to, term, nonce: self.random(), call: call.clone() };
         // Keep time to repeat the call, in case this leader hangs and another takes over.
         let timeout = if matches!(call, Call::Propose(_)) { timeout } else { timeout / 2 };

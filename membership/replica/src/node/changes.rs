@@ -2,7 +2,6 @@
 //! can repeat or finish it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,7 +27,10 @@ impl Node {
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
         let (id, goal) = match call {
-            Call::Propose(command) => return self.propose_here(command.clone(), timeout).await,
+            Call::Propose(command) => {
+                let _write = self.begin_write()?;
+                return self.driver()?.propose(command.clone(), timeout).await;
+            }
             Call::Members { wants_applied } => return self.list_members(*wants_applied),
             Call::Lead(id) if *id != self.identity().id => return self.resign_to(*id).await,
             Call::Resign(id) if *id == self.identity().id => return self.resign().await,
@@ -56,14 +58,6 @@ impl Node {
                 Err(error) => return Err(if has_acted { error.into_unknown() } else { error }),
             }
         }
-    }
-
-    async fn propose_here(&self, command: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
-        let _proposal = self.proposals.begin();
-        if self.is_draining.load(SeqCst) {
-            return Err(CallError::Unavailable("the leader is stopping".to_owned()));
-        }
-        self.driver()?.propose(command, timeout).await
     }
 
     /// Returns false if the goal for this member was already reached.

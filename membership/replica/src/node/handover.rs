@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_membership::configuration::ChangeError;
 use synod_transport::ids::{LogIndex, NodeId};
-use synod_transport::net::Class;
 use synod_transport::replication::Command;
 
 use super::message::Presence;
@@ -21,7 +20,7 @@ use crate::internal::fitness::{Ability, Fitness};
 const ATTEMPTS: usize = 2;
 
 impl Node {
-    /// Before a stop. Afterwards, no peer forwards calls to this node.
+    /// Before a stop. A leader without a successor keeps leading.
     pub(super) async fn step_down(self: &Arc<Self>) {
         for _ in 0..ATTEMPTS {
             let Some(to) = self.find_successor(Fitness::of(Ability::Nothing), LogIndex::ZERO).await else {
@@ -33,10 +32,24 @@ impl Node {
             }
         }
         if self.leading_term().is_none() {
-            // The successor may need this node's vote.
-            let is_waiting = || self.state().leader().is_none() && self.report().is_ok();
-            self.wait_while(self.options.consensus.election_timeout, is_waiting).await;
-            self.poll_peers().await;
+            self.linger().await;
+        }
+    }
+
+    /// The successor may need this node's vote, and a forwarded call that meets a closing server has an unknown outcome.
+    async fn linger(self: &Arc<Self>) {
+        let timeout = self.options.consensus.election_timeout;
+        self.wait_while(timeout, || self.report().is_ok() && self.state().leader().is_none()).await;
+        let deadline = self.runtime.now().saturating_add(timeout);
+        loop {
+            // This also tells the peers that this node takes no more calls.
+            let begun = self.poll_peers().await;
+            let activity = |it: &Peer| it.presence().filter(|_| it.asked_at >= begun)?.activity;
+            let is_needed = self.state().peers.all.values().filter_map(activity).any(|it| it.awaits_outcome);
+            if !is_needed || self.runtime.now() >= deadline {
+                return;
+            }
+            self.runtime.sleep(self.options.consensus.heartbeat_interval / 20).await;
         }
     }
 
@@ -101,15 +114,15 @@ impl Node {
         state.view.as_ref()?.successor(own, members)
     }
 
-    /// Waits up to half an election timeout for a new answer of each peer that isn't known to be down. Returns when
+    /// Waits up to half an election timeout for a new answer of each peer that has answered within that time. Returns when
     /// it has asked.
     async fn poll_peers(self: &Arc<Self>) -> Duration {
-        let (begun, own) = (self.runtime.now(), self.identity().id);
+        let (begun, limit) = (self.runtime.now(), self.options.consensus.election_timeout / 2);
         self.greet_all();
-        let is_awaited =
-            |it: &Peer| it.asked_at < begun && it.answers.get(&Class::Control).is_none_or(Result::is_ok);
-        let is_waiting = || self.state().peers.all.iter().any(|(id, it)| *id != own && is_awaited(it));
-        self.wait_while(self.options.consensus.election_timeout / 2, is_waiting).await;
+        let is_awaited = |it: &Peer| {
+            it.presence().is_some() && (begun.saturating_sub(limit)..begun).contains(&it.asked_at)
+        };
+        self.wait_while(limit, || self.state().peers.all.values().any(is_awaited)).await;
         begun
     }
 }

@@ -102,6 +102,8 @@ pub(super) struct Activity {
     pub(super) leads: bool,
     pub(super) is_stopping: bool,
     pub(super) has_slow_disk: bool,
+    /// Whether it waits for the outcome of a call that it has forwarded to the node that asks.
+    pub(super) awaits_outcome: bool,
 }
 
 impl Request {
@@ -215,8 +217,10 @@ impl Response {
                 out.u64(presence.applied.get());
                 out.bool(presence.is_stalled);
                 encode_bytes(presence.problem.as_deref().unwrap_or_default(), out);
-                let flags =
-                    presence.activity.iter().flat_map(|it| [it.leads, it.is_stopping, it.has_slow_disk]);
+                let flags = presence
+                    .activity
+                    .iter()
+                    .flat_map(|it| [it.leads, it.is_stopping, it.has_slow_disk, it.awaits_outcome]);
                 flags.for_each(|it| out.bool(it));
             }),
             Self::Outcome(Ok(reply)) => seal(17, |out| out.raw(reply)),
@@ -259,7 +263,7 @@ impl Response {
 impl Activity {
     fn decode(from: &mut Reader) -> Result<Self, WireError> {
         let mut flag = || from.bool("the activity");
-        Ok(Self { leads: flag()?, is_stopping: flag()?, has_slow_disk: flag()? })
+        Ok(Self { leads: flag()?, is_stopping: flag()?, has_slow_disk: flag()?, awaits_outcome: flag()? })
     }
 }
 

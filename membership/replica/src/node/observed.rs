@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use synod_transport::ids::{LogIndex, NodeId, Position, Term};
-use synod_transport::machine::{Effects, Fatal, Input, Machine, Message as _};
+use synod_transport::machine::{Effects, Fatal, Input, Machine, Message as _, Role};
 use synod_transport::net::Class;
 use synod_transport::replication::ReplicatedLog;
 use synod_transport::time::Instant;
@@ -46,7 +46,7 @@ impl<L: ReplicatedLog<RosterHistory>> Observed<L> {
             let mut state = node.state();
             let before = state.leading_term();
             update(state.view.get_or_insert_with(|| View::new((at, members))));
-            state.term = term;
+            (state.term, state.is_candidate) = (term, self.protocol.role() == Role::Candidate);
             if is_timer {
                 state.last = self.protocol.log().last();
             }

@@ -33,6 +33,8 @@ pub(super) struct Peer {
     /// Whether it led when it sent its last frames, and no forwarded call has got lost since. Otherwise calls
     /// wait, because each would fail with an unknown outcome until this node's election timeout.
     pub(super) takes_calls: bool,
+    /// The calls that this node has forwarded to it.
+    pub(super) calls: InProgress,
     /// The outgoing frames of each class that has been used.
     pub(super) queues: BTreeMap<Class, Arc<Queue>>,
     /// The incoming frames of each class that have overtaken others.
@@ -43,6 +45,21 @@ pub(super) struct Peer {
     pub(super) asked_at: Duration,
     /// When its protocol last sent something.
     pub(super) heard_at: Duration,
+}
+
+/// Counts operations, which may be cancelled at any time.
+#[derive(Default)]
+pub(super) struct InProgress(Arc<()>);
+
+impl InProgress {
+    /// The operation lasts until the result is dropped.
+    pub(super) fn begin(&self) -> Arc<()> {
+        Arc::clone(&self.0)
+    }
+
+    pub(super) fn any(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
 }
 
 impl Peers {
@@ -92,9 +109,18 @@ impl Peers {
         match self.all.get_mut(&id).filter(|it| it.contact == contact) {
             Some(peer) => peer.listed_at = listed_at,
             None => {
-                let (takes_calls, queues, early, answers, asked_at, heard_at) = Default::default();
-                let peer =
-                    Peer { contact, listed_at, takes_calls, queues, early, answers, asked_at, heard_at };
+                let (takes_calls, calls, queues, early, answers, asked_at, heard_at) = Default::default();
+                let peer = Peer {
+                    contact,
+                    listed_at,
+                    takes_calls,
+                    calls,
+                    queues,
+                    early,
+                    answers,
+                    asked_at,
+                    heard_at,
+                };
                 self.all.insert(id, peer);
             }
         }

@@ -23,12 +23,13 @@ impl Node {
     async fn respond(self: &Arc<Self>, request: Bytes) -> Result<Response, CallError> {
         let unreadable =
             |error| CallError::Unavailable(format!("the request is not from a replica: {error}"));
-        let own = self.identity();
+        let (own, mut sender) = (self.identity(), None);
         match Request::decode(request).map_err(unreadable)? {
             Request::Probe => {}
             Request::Invite(invitation) => self.accept(invitation).await,
             Request::Frames { to, .. } | Request::Call { to, .. } if to != own => self.note_mistake(to),
             Request::Frames { from, class, sequence, frames, .. } => {
+                sender = Some(from.identity.id);
                 self.take_frames(from, class, sequence, frames)?;
             }
             Request::Call { term, nonce, call, .. } => {
@@ -40,6 +41,7 @@ impl Node {
             leads: state.leader() == Some(state.identity.id),
             is_stopping: state.is_stopping,
             has_slow_disk: state.view.as_ref().is_some_and(|it| it.standing.has_slow_disk),
+            awaits_outcome: sender.and_then(|id| state.peers.all.get(&id)).is_some_and(|it| it.calls.any()),
         };
         Ok(Response::Presence(Presence {
             identity: state.identity,
@@ -76,6 +78,7 @@ impl Node {
         let (from, leads) = (sender.identity.id, sender.leads);
         // The lock keeps concurrent requests in order until their frames are queued.
         let mut state = self.state();
+        self.end.get().cloned().map_or(Ok(()), Err)?;
         state.peers.admit(sender).map_err(CallError::Refused)?;
         state.peers.set_takes_calls(from, leads);
         let due = state.peers.all.get_mut(&from).map(|peer| {

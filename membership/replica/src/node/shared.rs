@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use synod_transport::ids::{NodeId, Position, Term};
 use synod_transport::rng::Rng;
 
 use super::message::{Invitation, Presence, Request, Response};
-use super::peers::Peers;
+use super::peers::{InProgress, Peers};
 use super::queue::{Queue, lock};
 use super::runtime::{Driver, Report, Runtime};
 use super::stamp::Identity;
@@ -64,23 +64,9 @@ pub(super) struct State {
     /// Whether the driver or the protocol has asked for a handover since the last tick.
     pub(super) wants_successor: bool,
     pub(super) is_stopping: bool,
+    pub(super) is_candidate: bool,
     /// The tasks that wait for a change of the leadership. Each tick wakes them too, which bounds their number.
     pub(super) watchers: Vec<Waker>,
-}
-
-/// Counts operations, which may be cancelled at any time.
-#[derive(Default)]
-pub(super) struct InProgress(Arc<()>);
-
-impl InProgress {
-    /// The operation lasts until the result is dropped.
-    pub(super) fn begin(&self) -> Arc<()> {
-        Arc::clone(&self.0)
-    }
-
-    pub(super) fn any(&self) -> bool {
-        Arc::strong_count(&self.0) > 1
-    }
 }
 
 impl State {
@@ -147,6 +133,15 @@ impl Node {
                 Ok(_) => self.runtime.sleep(self.options.consensus.heartbeat_interval).await,
                 Err(ended) => return ended,
             }
+        }
+    }
+
+    /// A stop waits until the result is dropped.
+    pub(super) fn begin_write(&self) -> Result<Arc<()>, CallError> {
+        let write = self.proposals.begin();
+        match self.is_draining.load(SeqCst) {
+            true => Err(CallError::Unavailable("the node is stopping".to_owned())),
+            false => Ok(write),
         }
     }
 

@@ -12,6 +12,8 @@ use crate::error::CallError;
 
 /// With the default heartbeats, the log's files are checked every two seconds.
 const TICKS_PER_PROBE: u64 = 20;
+/// For how many election timeouts a stop waits for writes. A leader that hangs would never answer them.
+const DRAIN_TIMEOUTS: u32 = 3;
 
 impl Node {
     /// Runs until the node ends, and then releases its stores.
@@ -35,12 +37,16 @@ impl Node {
 
     /// A leader hands over first, so that a deploy needs no election timeout.
     pub(crate) async fn stop(self: &Arc<Self>) {
+        let timeout = self.options.consensus.election_timeout;
         self.state().is_stopping = true;
+        // The voters would wait an election timeout for a candidate that has gone.
+        let is_candidate = || self.report().is_ok() && self.state().is_candidate;
+        self.wait_while(timeout, is_candidate).await;
         if self.leading_term().is_some() {
             self.step_down().await;
         }
         self.is_draining.store(true, SeqCst);
-        self.wait_while(self.options.timeout, || self.proposals.any()).await;
+        self.wait_while(timeout.saturating_mul(DRAIN_TIMEOUTS), || self.proposals.any()).await;
         self.release(self.report().err().unwrap_or(CallError::Stopped)).await;
     }
 

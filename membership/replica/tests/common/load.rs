@@ -40,10 +40,15 @@ impl Load {
                         network.lock().unwrap().nodes.get(via[turn % via.len()]).map(|it| it.1.clone());
                     let mut command = id.to_le_bytes().to_vec();
                     command.resize(bytes, 0);
+                    let begun = Instant::now();
                     let outcome = match node {
                         Some(node) => node.propose(command).await,
                         None => Err(CallError::Stopped),
                     };
+                    if outcome.is_err() || Instant::now() == begun {
+                        // Otherwise virtual time would stand still.
+                        pass(1).await;
+                    }
                     turn += usize::from(outcome == Err(CallError::Stopped));
                     tally.lock().unwrap().note(id, outcome.map(|reply| number(&reply)));
                 }

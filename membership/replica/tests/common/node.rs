@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_replica::{CallError, Member, Replica, Status, blocking};
-use synod_transport::ids::NodeId;
+use synod_transport::ids::{LogIndex, NodeId, Term};
 use synod_transport::rng::Rng;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
@@ -39,6 +39,10 @@ impl Node {
         add(address: &'static str) -> Result<NodeId, CallError>;
         promote(id: NodeId) -> Result<(), CallError>;
         remove(id: NodeId) -> Result<(), CallError>;
+        demote(id: NodeId) -> Result<(), CallError>;
+        transfer(to: Option<NodeId>) -> Result<(), CallError>;
+        snapshot() -> Result<LogIndex, CallError>;
+        elected() -> Result<Term, CallError>;
         members() -> Result<Vec<Member>, CallError>;
         failed() -> CallError;
         stop() -> ();
