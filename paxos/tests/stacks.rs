@@ -16,3 +16,4 @@ mod answers;
 mod common;
 mod drivers;
 mod restarts;
+mod slow_links;

@@ -6,6 +6,7 @@ use synod_transport::machine::{Fatal, Role};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, Phase, QuorumSystem, Verdict};
 use synod_transport::replication::replica::Followers;
 use synod_transport::store::Body;
+use synod_transport::time::Instant;
 
 use crate::ballot::Ballot;
 use crate::message::Message;
@@ -15,6 +16,9 @@ impl<H: ConfigurationHistory> Raft<H> {
     /// The election timeout has passed, or the caller asked for an election. With pre-vote, this node first asks
     /// whether it could win. A node that doesn't vote can't.
     pub(crate) fn campaign(&mut self, effects: &mut EffectsOf<H>) -> Result<(), Fatal> {
+        if self.postpone_timeout() {
+            return Ok(());
+        }
         if self.role() == Role::Candidate {
             self.disks.election_timed_out();
         }
@@ -38,6 +42,19 @@ impl<H: ConfigurationHistory> Raft<H> {
         self.count_votes(effects)
     }
 
+    /// Extends an election timeout that has passed by the time for which the leader's data kept arriving.
+    /// Returns whether it runs again.
+    fn postpone_timeout(&mut self) -> bool {
+        let passed = self.election_deadline.filter(|deadline| *deadline <= self.now && self.leader.is_some());
+        let (Some(passed), Some(before), Some(later)) = (passed, self.leader_heard_at, self.last_heard())
+        else {
+            return false;
+        };
+        let deadline = passed.plus(later.since(before));
+        (self.leader_heard_at, self.election_deadline) = (Some(later), Some(deadline));
+        deadline > self.now
+    }
+
     /// Without pre-vote and check-quorum, a wrong report would depose a healthy leader. A lease stays in force, because the leader may be alive.
     pub(crate) fn on_leader_down(&mut self) {
         if !self.config.pre_vote || !self.config.check_quorum || !matches!(self.state, State::Follower) {
@@ -45,7 +62,7 @@ impl<H: ConfigurationHistory> Raft<H> {
         }
         self.leader = None;
         if self.replica.may_campaign(self.config.id) {
-            let at = self.failover.start(self.now, self.leader_heard_at, &self.config);
+            let at = self.failover.start(self.now, self.last_heard(), &self.config);
             self.election_deadline = at.or(self.election_deadline);
         }
     }
@@ -224,7 +241,11 @@ impl<H: ConfigurationHistory> Raft<H> {
 
     fn has_recent_leader(&self) -> bool {
         let timeout = self.config.election_timeout;
-        self.leader_heard_at.is_some_and(|heard_at| self.now < heard_at.plus(timeout))
+        self.last_heard().is_some_and(|heard_at| self.now < heard_at.plus(timeout))
+    }
+
+    fn last_heard(&self) -> Option<Instant> {
+        self.leader_heard_at.map(|heard_at| self.arrival.alive_at(heard_at, self.config.heartbeat_interval))
     }
 
     /// A node that has lost its disk, or is new, doesn't know what it has promised. It votes only once it has learned from the log

@@ -208,10 +208,11 @@ impl<H: ConfigurationHistory> Raft<H> {
         Ok(())
     }
 
-    /// Entries or a snapshot arrived from the leader of this term. They may have waited in a queue for long, so they don't show that a known leader is alive.
+    /// The leader of this term has sent entries or a snapshot. A node that knows it as its leader is a follower.
     #[inline]
     pub(crate) fn on_data_from(&mut self, from: NodeId, effects: &mut EffectsOf<H>) -> Result<(), Fatal> {
-        let is_known = self.leader == Some(from) && matches!(self.state, State::Follower);
+        self.arrival.data_arrived(self.now);
+        let is_known = self.leader == Some(from);
         if is_known && self.config.check_quorum { Ok(()) } else { self.follow_leader(from, None, effects) }
     }
 

@@ -9,6 +9,7 @@ use synod_transport::machine::Fatal;
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, Phase, QuorumSystem, Verdict};
 use synod_transport::replication::replica::Followers;
 use synod_transport::store::Body as Stored;
+use synod_transport::time::Instant;
 
 use super::message::{Kind, Message};
 use super::state::{EffectsOf, Leader, MultiPaxos, Preparing, Source, State};
@@ -20,6 +21,9 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     /// The leader is silent, or the caller wants an election. This node first asks whether a quorum would promise. Otherwise, a node that can't win
     /// would disturb the others.
     pub(super) fn campaign(&mut self, effects: &mut EffectsOf<H>) -> Result<(), Fatal> {
+        if self.postpone_timeout() {
+            return Ok(());
+        }
         if self.is_bound_by_lease() {
             self.reset_deadline(self.now);
             return Ok(());
@@ -46,6 +50,18 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         self.count_poll(effects)
     }
 
+    /// Extends an election timeout that has passed by the time for which the leader's data kept arriving.
+    /// Returns whether it runs again.
+    fn postpone_timeout(&mut self) -> bool {
+        let passed = self.deadline.filter(|deadline| *deadline <= self.now && self.leader.is_some());
+        let (Some(passed), Some(before), Some(later)) = (passed, self.heard_at, self.last_heard()) else {
+            return false;
+        };
+        let deadline = passed.plus(later.since(before));
+        (self.heard_at, self.deadline) = (Some(later), Some(deadline));
+        deadline > self.now
+    }
+
     /// Campaigns early because the leader was reported down. The report may be wrong, so this needs pre-vote and check-quorum, and a lease stays in force.
     pub(super) fn on_leader_down(&mut self) {
         if !self.config.pre_vote || !self.config.check_quorum || !matches!(self.state, State::Follower) {
@@ -53,7 +69,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         }
         self.leader = None;
         if self.replica.may_campaign(self.config.id) {
-            self.deadline = self.failover.start(self.now, self.heard_at, &self.config).or(self.deadline);
+            self.deadline = self.failover.start(self.now, self.last_heard(), &self.config).or(self.deadline);
         }
     }
 
@@ -287,7 +303,11 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
     }
 
     fn has_recent_leader(&self) -> bool {
-        self.heard_at.is_some_and(|heard_at| self.now < heard_at.plus(self.config.election_timeout))
+        self.last_heard().is_some_and(|heard_at| self.now < heard_at.plus(self.config.election_timeout))
+    }
+
+    fn last_heard(&self) -> Option<Instant> {
+        self.heard_at.map(|heard_at| self.arrival.alive_at(heard_at, self.config.heartbeat_interval))
     }
 
     /// Whether this node knows any voters. Until then it promises nothing, because it may have lost its disk and with it its earlier promises.

@@ -6,6 +6,9 @@
 //! restart confirms nothing. A leader answers with its last decided entry, and the reader picks the quorum with
 //! the oldest logs, so that it seldom waits for entries that were appended after the read began.
 //!
+//! A later question also left after the reads of earlier rounds began, so its answers count for those too.
+//! Therefore only the latest question is repeated. Repeating each would fill a slow link with copies.
+//!
 //! The leader has every decided entry unless it was replaced, so it only checks that a phase 2 quorum still follows it: a new leader would need a
 //! promise from one of those nodes. With a lease, it skips the check, because they have promised to wait before they follow another leader.
 //! The answers to the leader stay valid when it changes the configuration: it only does so once the previous change is decided,
@@ -97,10 +100,12 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         }
         // A leader counts only numbers up to its last heartbeat. A higher one answers an earlier `Ask`, whose number has the highest bit set.
         let last = if let State::Leading(leader) = &self.state { leader.round } else { 0 };
-        for round in &mut self.reads.rounds {
+        let asked =
+            self.reads.rounds.iter().position(|round| round.leads.is_none() && number == round.number);
+        for (at, round) in self.reads.rounds.iter_mut().enumerate() {
             let counts = match round.leads {
                 Some(ballot) => ballot == self.promised && (round.number..=last).contains(&number),
-                None => number == round.number,
+                None => asked.is_some_and(|asked| at <= asked),
             };
             if counts && round.answered.iter().all(|(_, id)| *id != from) {
                 // The followers' logs don't matter to their leader.
@@ -111,16 +116,21 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         self.continue_reads(effects);
     }
 
-    /// Ends the rounds that are confirmed or overdue, and starts the next one.
+    /// Ends the rounds that are confirmed or overdue, sends the latest question if it is due, and starts the
+    /// next round.
     pub(super) fn continue_reads(&mut self, effects: &mut EffectsOf<H>) {
         let mut rounds = core::mem::take(&mut self.reads.rounds);
         rounds.retain_mut(|round| self.continue_round(round, effects));
+        let latest = rounds.iter_mut().rfind(|round| round.leads.is_none());
+        if let Some(round) = latest.filter(|round| self.now >= round.retry_at) {
+            self.ask(round.number, effects);
+            round.retry_at = self.now.plus(self.config.heartbeat_interval);
+        }
         self.reads.rounds = rounds;
         self.start_reads(effects);
     }
 
-    /// Answers the reads of a round, or asks again if too few nodes have answered for a while. Returns
-    /// whether the round goes on.
+    /// Answers or refuses the reads of a round, unless it goes on. Returns whether it does.
     fn continue_round(&mut self, round: &mut ReadRound, effects: &mut EffectsOf<H>) -> bool {
         self.forget_outdated_answers(round);
         let is_deposed = round.leads.is_some_and(|ballot| ballot != self.promised);
@@ -133,10 +143,6 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
                 }
             }
             return false;
-        }
-        if round.leads.is_none() && self.now >= round.retry_at {
-            self.ask(round.number, effects);
-            round.retry_at = self.now.plus(self.config.heartbeat_interval);
         }
         true
     }
@@ -174,11 +180,9 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
 
     /// When a round must be repeated or given up.
     pub(super) fn reads_wake_at(&self) -> Instant {
-        let due = self.reads.rounds.iter().map(|round| match round.leads {
-            Some(_) => round.until,
-            None => round.retry_at.min(round.until),
-        });
-        due.min().unwrap_or(Instant::MAX)
+        let latest = self.reads.rounds.iter().rfind(|round| round.leads.is_none());
+        let retry_at = latest.map_or(Instant::MAX, |round| round.retry_at);
+        self.reads.rounds.first().map_or(retry_at, |oldest| oldest.until.min(retry_at))
     }
 
     pub(super) fn has_committed_own_entry(&self) -> bool {
@@ -193,8 +197,9 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         // Shorten the lease by twice the drift: this clock may be slow while those of the followers are fast.
         let timeout = self.config.election_timeout;
         let length = timeout.saturating_sub(timeout.saturating_mul(2 * drift) / 1_000_000);
+        let answered = leader.followers.answered(|round| self.now.since(Instant::from_nanos(round)) < length);
         !leader.gave_up_lease
             && self.has_committed_own_entry()
-            && self.is_quorum_with_self(Phase::Two, self.heard_within(length))
+            && self.is_quorum_with_self(Phase::Two, answered)
     }
 }

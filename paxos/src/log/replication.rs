@@ -6,7 +6,6 @@ use synod_transport::machine::{Event, Fatal, Refusal};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, Phase};
 use synod_transport::replication::replica::{Merged, Part};
 use synod_transport::replication::{Arrival, Flow, Retransmission};
-use synod_transport::time::Instant;
 
 use super::message::{Body, Kind, Message};
 use super::state::{ConfigurationOf, EffectsOf, LongAnswer, MultiPaxos, Source, State};
@@ -132,10 +131,12 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
         leader.followers.repeat_lost(leader.round, &self.replica, &self.config, send);
     }
 
-    /// On a leader: the peers that have answered a heartbeat which was sent less than this long ago.
+    /// On a leader: the peers that have answered anything this recently. A lease must not rely on that.
     pub(super) fn heard_within(&self, length: core::time::Duration) -> NodeSet {
         let State::Leading(leader) = &self.state else { return NodeSet::EMPTY };
-        leader.followers.answered(|sent| self.now.since(Instant::from_nanos(sent)) < length)
+        let peers = leader.followers.peers.iter().enumerate();
+        let heard = peers.filter(|(_, peer)| peer.heard_at().is_some_and(|at| self.now.since(at) < length));
+        heard.fold(NodeSet::EMPTY, |set, (slot, _)| set.with(slot))
     }
 
     #[inline(always)]
@@ -245,6 +246,7 @@ impl<H: ConfigurationHistory> MultiPaxos<H> {
             None if self.promised.node() == from && from != self.config.id => self.follow(from, effects),
             None => return Ok(()),
         }
+        self.arrival.data_arrived(self.now);
         let (span, configuration) = match message.body {
             Body::Snapshot(chunk) => {
                 self.on_chunk(from, source, *chunk, effects);

@@ -355,10 +355,10 @@ impl<H: ConfigurationHistory> ReplicatedLog<H> for MultiPaxos<H> {
 
     fn check_invariants(&self) -> Result<(), Fatal> {
         self.replica.check_invariants(self.promised.into())?;
-        let State::Leading(leader) = &self.state else { return Ok(()) };
-        if self.promised.node() != self.config.id {
+        if self.leader.is_some_and(|leader| leader != self.promised.node()) {
             return Err(Fatal("a leader has its own ballot"));
         }
+        let State::Leading(leader) = &self.state else { return Ok(()) };
         leader.followers.check_invariants(self.promised.into(), &self.replica)
     }
 }

@@ -40,7 +40,8 @@ impl<H: ConfigurationHistory> Machine for MultiPaxos<H> {
                 message: Message { kind: Kind::Accept, ballot, decided, body: Body::Entries(ref span), .. },
                 bytes,
                 ..
-            } if ballot == self.promised && ballot.node() == from && self.follows(from) => {
+            } if ballot == self.promised && self.follows(from) => {
+                self.arrival.data_arrived(self.now);
                 self.on_entries((from, None), (span, bytes), None, decided, effects)
             }
             Input::Message {

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use synod::Protocol;
+use serde::{Deserialize, Serialize};
+use synod::groups::GroupSpec;
 use synod::testing::Cluster;
+use synod::{App, Node, Protocol};
 use tokio::time::{Instant, timeout};
 
 use super::{PROTOCOLS, cluster_of};
-use crate::support::{Texts, pass, simulate_with};
+use crate::support::{Texts, pass, simulate, simulate_with};
 
 const MIB: usize = 1 << 20;
 const MBIT: u64 = 1_000_000;
@@ -29,7 +31,7 @@ struct Case {
     round_trip_ms: u64,
 }
 
-fn slow_down(cluster: &Cluster<Texts>, bits_per_second: u64, round_trip_ms: u64) {
+fn slow_down<A: App>(cluster: &Cluster<A>, bits_per_second: u64, round_trip_ms: u64) {
     (0..3).for_each(|at| cluster.network(at).set_bandwidth(Some(bits_per_second)));
     cluster.network(0).set_latency(Duration::from_millis(round_trip_ms / 2));
 }
@@ -120,5 +122,57 @@ async fn more_writes_than_the_link_can_carry_cause_no_election() {
         let calls = futures_util::future::join_all((0..96).map(|_| client.call(&file))).await;
         assert_eq!(calls.into_iter().map(|it| it.unwrap().0).max(), Some(96), "{protocol:?}");
         assert_eq!(leader.status().term, term, "{protocol:?}");
+    }
+}
+
+/// Keeps nothing, so that its snapshots stay small.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Sink;
+
+impl App for Sink {
+    type Command = String;
+    type Reply = ();
+
+    fn apply(&mut self, _text: String, _index: u64) {}
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn no_write_fails_when_long_links_lose_most_of_their_bandwidth() {
+    for (protocol, is_default) in PROTOCOLS.into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let build = move |storage| {
+            Node::builder(storage, Sink).options(|it| it.protocol = protocol).group_kind("sink", || Sink)
+        };
+        let cluster = simulate(3, build).await;
+        let groups = cluster.remote().groups();
+        groups.create("a", GroupSpec::new("sink").protocol(protocol)).await.unwrap();
+        slow_down(&cluster, 1000 * MBIT, 200);
+        // The leader remembers the short round trip for a while.
+        pass(Duration::from_secs(15)).await;
+        let leader = async || match is_default {
+            true => cluster.leader().await,
+            false => usize::try_from(groups.leader("a").await.unwrap()).unwrap() - 1,
+        };
+        let before = leader().await;
+        let node = cluster.node(before);
+        let client = if is_default { node.client() } else { node.groups().open("a").await.unwrap() };
+        let (term, text) = (node.status().term, "x".repeat(MIB / 4));
+        // One more would exceed a group's share of `max_bytes_in_flight`.
+        let callers = futures_util::future::join_all((0..31).map(async |_| {
+            loop {
+                let outcome = client.call(&text).await;
+                assert_eq!(outcome, Ok(()), "{protocol:?}, {is_default}");
+            }
+        }));
+        let network = async {
+            pass(Duration::from_secs(7)).await;
+            slow_down(&cluster, 32 * MBIT, 200);
+            pass(Duration::from_secs(15)).await;
+        };
+        tokio::select! {
+            _ = callers => {}
+            () = network => {}
+        }
+        assert_eq!((leader().await, node.status().term), (before, term), "{protocol:?}, {is_default}");
     }
 }

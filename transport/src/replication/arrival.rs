@@ -4,6 +4,12 @@
 //! would start its election that much later. So each heartbeat contains the time on the leader's clock. The follower doesn't
 //! know how far the two clocks are apart, but it knows which heartbeat took the least time. Compared with that one, a later
 //! heartbeat shows how long it has waited.
+//!
+//! If a link loses most of its bandwidth, heartbeats wait for seconds behind the entries in flight, although
+//! the leader is alive. So entries and snapshots count as signs of life too. A dead leader has at most one
+//! window of them on its way.
+
+use core::time::Duration;
 
 use crate::time::Instant;
 
@@ -18,6 +24,8 @@ pub struct Arrival {
     /// In the group before.
     before: Option<i128>,
     count: u32,
+    /// When entries or a part of a snapshot last arrived.
+    data_at: Instant,
 }
 
 impl Arrival {
@@ -25,13 +33,27 @@ impl Arrival {
     pub fn heard(&mut self, now: Instant, sent: u64) -> Instant {
         let difference = i128::from(now.as_nanos()) - i128::from(sent);
         if self.count >= KEPT {
-            *self = Self { least: None, before: self.least, count: 0 };
+            *self = Self { least: None, before: self.least, count: 0, ..*self };
         }
         self.count += 1;
         let least = self.least.map_or(difference, |least| least.min(difference));
         self.least = Some(least);
         let least = self.before.map_or(least, |before| before.min(least));
         u64::try_from(i128::from(sent) + least).map_or(now, Instant::from_nanos).min(now)
+    }
+
+    /// Entries or a part of a snapshot have arrived.
+    #[doc(hidden)]
+    #[inline(always)]
+    pub fn data_arrived(&mut self, now: Instant) {
+        self.data_at = now;
+    }
+
+    /// When the leader last seemed alive, if its heartbeats show that for `heard_at`. Data stands in for the
+    /// heartbeat before it, so it delays no election as long as the heartbeats are on time.
+    #[doc(hidden)]
+    pub fn alive_at(&self, heard_at: Instant, heartbeat_interval: Duration) -> Instant {
+        heard_at.plus(self.data_at.since(heard_at.plus(heartbeat_interval)))
     }
 }
 

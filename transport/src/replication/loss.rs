@@ -61,6 +61,11 @@ impl LossDetector {
         }
     }
 
+    /// The round of the last heartbeat.
+    pub(super) fn latest_round(&self) -> u64 {
+        self.latest
+    }
+
     /// Whether the peer has answered a later heartbeat, but not the message.
     pub(super) fn is_overtaken(&self) -> bool {
         self.is_overtaken

@@ -54,6 +54,8 @@ pub struct Progress {
     calm: u32,
     /// The last round of heartbeats that the peer answered.
     pub round: u64,
+    /// The last round that had begun when the peer last answered anything.
+    heard_in: u64,
     timer: Retransmission,
     /// How many bytes were repeated since the peer was last heard.
     unheard: u64,
@@ -79,6 +81,7 @@ impl Progress {
             window,
             calm: 0,
             round: 0,
+            heard_in: 0,
             timer: Retransmission::default(),
             unheard: 0,
             bytes: Window::default(),
@@ -257,6 +260,14 @@ impl Progress {
             self.timer.round_trip(now.since(sent), config.heartbeat_interval);
         }
         self.round = self.round.max(round);
+        self.heard_in = self.round.max(self.loss.latest_round());
+    }
+
+    /// With check-quorum: when the peer last answered anything, rounded down to a heartbeat. On a congested link,
+    /// that is much later than the start of the last [round](Self::round) that it has answered.
+    #[doc(hidden)]
+    pub fn heard_at(&self) -> Option<Instant> {
+        (self.heard_in > 0).then(|| Instant::from_nanos(self.heard_in))
     }
 
     /// Records the round-trip time of a heartbeat. With check-quorum, [`heartbeat_answered`](Self::heartbeat_answered) measures it instead.
@@ -275,6 +286,9 @@ impl Progress {
         (round, snapshot_len): (u64, u64),
         config: &Config,
     ) -> bool {
+        if self.timer.was_answered() {
+            self.heard_in = self.heard_in.max(self.loss.latest_round());
+        }
         let oldest = self.oldest_unanswered(matched).map(|(after, last)| log.bytes_between(after, last));
         let (position, bytes) = match self.flow {
             Flow::Probe { .. } => (self.next.since(matched.next()), oldest),
@@ -372,7 +386,7 @@ impl Progress {
 
     /// Forgets everything that depends on time.
     pub fn forget_heartbeat(&mut self) {
-        (self.timer, self.unheard, self.bytes) = Default::default();
+        (self.heard_in, self.timer, self.unheard, self.bytes) = Default::default();
         (self.loss, self.copied_after, self.chunk_bytes) = Default::default();
     }
 }

@@ -40,6 +40,11 @@ impl Retransmission {
         self.was_answered = true;
     }
 
+    /// Whether an answer has arrived since the last heartbeat.
+    pub(super) fn was_answered(&self) -> bool {
+        self.was_answered
+    }
+
     /// Called at every heartbeat, with the length of the oldest unanswered message, if any. Returns whether the timeout has expired.
     pub fn tick(&mut self, unanswered_bytes: Option<u64>, interval: Duration) -> bool {
         if take(&mut self.was_answered) {
