@@ -13,4 +13,5 @@ mod operating;
 mod planned;
 mod reports;
 mod simulation;
+mod slow_links;
 mod slow_log;

@@ -35,7 +35,8 @@ pub(super) struct Pipeline {
     in_flight: BTreeMap<u64, usize>,
     /// The highest number that has ended.
     ended: u64,
-    /// How long the last request took, or zero if it has failed.
+    /// How long the last successful request took. A failure doesn't end the overlap: on a congested link only
+    /// the responses may be late, and waiting for each would make this node seem silent.
     round_trip: Duration,
     sender: Option<Waker>,
 }
@@ -85,7 +86,7 @@ impl Pipeline {
         self.sender.take().into_iter().for_each(Waker::wake);
         let is_news = request.number >= self.ended;
         if is_news {
-            (self.ended, self.round_trip) = (request.number, took.unwrap_or_default());
+            (self.ended, self.round_trip) = (request.number, took.unwrap_or(self.round_trip));
         }
         is_news
     }
