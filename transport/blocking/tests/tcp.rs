@@ -178,3 +178,32 @@ fn invalid_members_are_refused() {
         assert!(error.kind() == ErrorKind::InvalidInput && error.to_string().contains("node 2"), "{error}");
     }
 }
+
+/// The answers of a leader wait behind its entries on a congested link. It steps down if its followers hold
+/// back their acknowledgements meanwhile.
+#[synod_slow::slow]
+#[test]
+fn short_frames_do_not_wait_for_the_late_answer_to_a_probe() {
+    let (listener, address) = listen();
+    let mut a = dialling(CLUSTER, A, address);
+    let mut send = |text: &'static str| a.try_send(B, Class::Data, frame(text)).unwrap();
+    send("before");
+    let (mut stream, _) = listener.accept().unwrap();
+    stream.read_exact(&mut [0; 41]).unwrap();
+    stream.write_all(b"SYNODBL1\0\0\0\0").unwrap();
+    // A probe has no content.
+    let mut receive = || {
+        let mut head = [0; 8];
+        stream.read_exact(&mut head).unwrap();
+        let mut bytes = vec![0; if head[3] == u8::MAX { 0 } else { head[0].into() }];
+        stream.read_exact(&mut bytes).unwrap();
+        bytes
+    };
+    until(|| {
+        let is_probe = receive().is_empty();
+        send("before");
+        is_probe.then_some(())
+    });
+    send("behind");
+    while receive() != b"behind" {}
+}

@@ -70,10 +70,10 @@ impl<T> Queue<T> {
         Ok(Some(item))
     }
 
-    /// Waits for an item, and takes all that are there.
-    pub(super) fn pop_all(&self) -> Result<Vec<T>, Closed> {
+    /// Waits this long for an item, and takes all that are there.
+    pub(super) fn pop_all(&self, timeout: Duration) -> Result<Vec<T>, Closed> {
         let is_idle = |state: &mut State<T>| !state.is_closed && state.items.is_empty();
-        let mut state = open(wait_while(&self.state, &self.changed, Duration::MAX, is_idle))?;
+        let mut state = open(wait_while(&self.state, &self.changed, timeout, is_idle))?;
         let items = state.items.drain(..).map(|(item, _)| item).collect();
         state.bytes = 0;
         self.notify(state);

@@ -28,6 +28,8 @@ const PROBE_AFTER: Duration = Duration::from_secs(1);
 const LATE_AFTER: Duration = Duration::from_millis(250);
 /// How long the answer to a probe may still take once a new connection has been dialled, in addition to two round trips.
 const GRACE: Duration = Duration::from_millis(100);
+/// How many bytes may follow a probe whose answer is late. They fit into any socket's buffer.
+const BYTES_BEHIND_PROBE: usize = 8 << 10;
 
 pub(super) struct Sender {
     pub(super) link: Arc<Link>,
@@ -53,14 +55,23 @@ impl<'a> Confirmed<'a> {
         self.connection.stream.set_read_timeout(Some(time))?;
         wire::read_probe_answer(&*self.connection.stream)
     }
+
+    fn write(&self, frames: &[Frame]) -> io::Result<()> {
+        let mut writer = BufWriter::new(&*self.connection.stream);
+        let written = frames.iter().try_for_each(|frame| wire::write_frame(&mut writer, frame));
+        let written = written.and_then(|()| writer.flush());
+        // Discard the buffer. After an error, dropping the `BufWriter` would flush it, and wait for the socket once more.
+        drop(writer.into_parts());
+        written
+    }
 }
 
 impl Sender {
     /// Runs until the queue is closed. Frames that can't be sent are dropped, so a peer that returns gets no backlog of outdated ones.
     pub(super) fn run(&self) {
         let mut connection = None;
-        while let Ok(frames) = self.queue.pop_all() {
-            match self.send(connection.take(), &frames) {
+        while let Ok(frames) = self.queue.pop_all(Duration::MAX) {
+            match self.send(connection.take(), frames) {
                 Ok(used) => connection = Some(used),
                 Err(error) => {
                     self.link.report_outgoing(self.peer, &self.address, &error);
@@ -75,31 +86,44 @@ impl Sender {
     fn send<'a>(
         &'a self,
         last: Option<Confirmed<'a>>,
-        frames: &[Frame],
+        mut frames: Vec<Frame>,
     ) -> Result<Confirmed<'a>, ConnectionError> {
         let confirmed = match last {
             Some(last) if last.at.elapsed() < PROBE_AFTER => Some(last),
-            Some(last) => self.probe(last).inspect_err(|error| self.note_loss(error)).ok(),
+            Some(last) => self.probe(last, &mut frames).inspect_err(|error| self.note_loss(error)).ok(),
             None => None,
         };
         let confirmed = confirmed.map_or_else(|| self.introduce(self.dial()?), Ok)?;
-        let mut writer = BufWriter::new(&*confirmed.connection.stream);
-        let written = frames.iter().try_for_each(|frame| wire::write_frame(&mut writer, frame));
-        let written = written.and_then(|()| writer.flush());
-        // Discard the buffer. After an error, dropping the `BufWriter` would flush it, and wait for the socket once more.
-        drop(writer.into_parts());
-        written?;
+        confirmed.write(&frames)?;
         Ok(confirmed)
     }
 
     /// Waits for the answer to a probe. A firewall that has lost its state drops the packets of open connections, while new ones work. So if the
     /// answer is late without a reason, and a new connection overtakes it, that one is returned instead.
-    fn probe<'a>(&'a self, old: Confirmed<'a>) -> Result<Confirmed<'a>, ConnectionError> {
-        let asked = Instant::now();
+    ///
+    /// The answer may also wait behind a leader's entries, and that leader needs acknowledgements meanwhile. So a
+    /// few bytes go ahead on the old connection. Afterwards, `frames` has what is left to send.
+    fn probe<'a>(
+        &'a self,
+        old: Confirmed<'a>,
+        frames: &mut Vec<Frame>,
+    ) -> Result<Confirmed<'a>, ConnectionError> {
+        let (asked, mut sent) = (Instant::now(), 0);
+        let are_short = |frames: &[Frame]| {
+            frames.iter().map(|it| wire::HEADER_BYTES + it.len()).sum::<usize>() <= BYTES_BEHIND_PROBE
+        };
         wire::write_probe(&*old.connection.stream)?;
         while asked.elapsed() < TIMEOUT {
             if old.is_answered_within(LATE_AFTER)? {
+                frames.drain(..sent);
                 return Ok(Confirmed::new(old.connection, asked));
+            }
+            if are_short(frames) {
+                frames.extend(self.queue.pop_all(Duration::ZERO).unwrap_or_default());
+            }
+            if are_short(frames) {
+                old.write(frames.get(sent..).unwrap_or_default())?;
+                sent = frames.len();
             }
             if self.may_have_backlog(&old) || asked.elapsed() < old.round_trip.min(CONNECT_TIMEOUT) * 2 {
                 continue;
@@ -108,6 +132,7 @@ impl Sender {
             // If dialling fails, the network or the peer is down. Keep waiting, because the old connection may outlast the outage.
             let Ok(new) = self.dial() else { continue };
             if old.is_answered_within(dialled.elapsed() * 2 + GRACE)? {
+                frames.drain(..sent);
                 return Ok(Confirmed::new(old.connection, asked));
             }
             let new = self.introduce(new)?;

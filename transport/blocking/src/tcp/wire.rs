@@ -20,6 +20,8 @@ use synod_transport::store::snapshot::crc32c;
 use crate::error::{ConnectionError, Refusal};
 
 pub(super) const MAX_FRAME_BYTES: usize = 4 << 20;
+/// The length and the checksum before each frame.
+pub(super) const HEADER_BYTES: usize = 8;
 
 const MAGIC: [u8; 8] = *b"SYNODBL1";
 const MAGIC_OF_SYNOD_TCP: [u8; 8] = *b"SYNODTCP";
