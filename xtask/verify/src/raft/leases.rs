@@ -60,6 +60,8 @@ struct Conditions {
     speeds: [u32; NODES],
     /// Whether the old leader can't reach the others.
     is_cut: bool,
+    /// Whether the old leader gets no proposals. Its entries would extend the followers' promise.
+    is_idle: bool,
 }
 
 impl<M> World<M> for Conditions {
@@ -88,7 +90,8 @@ impl<M: Machine<Command = Command, News = News> + LogState> Machines<M, Conditio
         let speeds =
             [1_000_000; NODES].map(|one| if rng.chance_ppm(500_000) { one + DRIFT } else { one - DRIFT });
         let hosts = (0..NODES).map(|at| host(at, rng.next_u64(), SimDisk::default(), start));
-        let mut cluster = Self::of(hosts.collect::<Result<_, _>>()?, Conditions { speeds, is_cut: false });
+        let conditions = Conditions { speeds, is_cut: false, is_idle: seed % 3 == 0 };
+        let mut cluster = Self::of(hosts.collect::<Result<_, _>>()?, conditions);
         cluster.command(OLD, Command::Campaign)?;
         for _ in 0..rng.between(50, 400) {
             cluster.pass(rng)?;
@@ -133,10 +136,10 @@ impl<M: Machine<Command = Command, News = News> + LogState> Machines<M, Conditio
     fn pass(&mut self, rng: &mut Rng) -> Result<(), HostError> {
         self.deliver(MILLISECOND)?;
         for at in 0..NODES {
-            let tag = Tag::new(rng.next_u64());
+            let (tag, is_idle) = (Tag::new(rng.next_u64()), at == OLD && self.world.is_idle);
             self.act(at, |host, now| if host.wake_at() <= now { host.wake(now) } else { Ok(()) })?;
             self.act(at, |host, now| match host.machine().role() {
-                Role::Leader => host.propose(now, tag, &mut vec![Bytes::new()]),
+                Role::Leader if !is_idle => host.propose(now, tag, &mut vec![Bytes::new()]),
                 _ => Ok(()),
             })?;
         }

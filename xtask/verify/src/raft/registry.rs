@@ -162,7 +162,7 @@ const MACHINE: &str = "machine";
 
 /// All planted faults.
 pub const ENTRIES: &[Entry] = &[
-    Entry { seed: 494, ..core(Fault::VoteNotPersisted, "raft_s01", &[], "", ALL) },
+    Entry { seed: 2684, ..core(Fault::VoteNotPersisted, "raft_s01", &[], "", ALL) },
     Entry { seed: 1339, ..core(Fault::ForgetVote, "raft_s02", &[], "", ALL) },
     core(Fault::DenialCountsAsVote, "raft_s04", &[COMPLETE], FOLLOWS, ALL),
     core(Fault::AckBeforeSync, "raft_s05", &[MACHINE], SELF, ALL),
@@ -187,7 +187,7 @@ pub const ENTRIES: &[Entry] = &[
     },
     core(Fault::LeaderTruncates, "figure 3", &[], "", ALL),
     managed(Fault::ComparePurgedEntries, "raft_s15", 0),
-    managed(Fault::KeepTruncatedConfiguration, "raft_s23", 2233),
+    managed(Fault::KeepTruncatedConfiguration, "raft_s23", 5215),
     Entry {
         or: &["election safety", "state machine safety"],
         ..managed(Fault::SnapshotWithoutConfiguration, "raft_s24", 100)
@@ -200,7 +200,7 @@ pub const ENTRIES: &[Entry] = &[
     managed(Fault::SnapshotBeforeTerm, "raft_s31", 163),
     managed(Fault::SnapshotKeepsReceipts, "raft_s32", 209),
     managed(Fault::FollowerReadsAlone, "raft_s33", 0),
-    managed(Fault::ReuseQuestion, "raft_s27", 26),
+    managed(Fault::ReuseQuestion, "raft_s27", 167),
     managed(Fault::JoinRunningRound, "raft_s27", 179),
     managed(Fault::LeaseBeforeOwnCommit, "raft_s29", 9),
     churn(Fault::AnyTwoConfirmRead, "raft_s30", 739),
@@ -209,7 +209,7 @@ pub const ENTRIES: &[Entry] = &[
     churn(Fault::RequestBeforeOwnCommit, "raft_s29", 2),
     managed(Fault::ReadCommitsOtherLog, "5.3", 149),
     core(Fault::LearnerKeepsLeading, "4.2.2", &[], "", &[WITH_CHURN]),
-    Entry { seed: 464, ..core(Fault::RestartRepeatsQuestions, "6.4", &[], "", &[WITH_REPEATS]) },
+    Entry { seed: 210, ..core(Fault::RestartRepeatsQuestions, "6.4", &[], "", &[WITH_REPEATS]) },
     Entry { seed: 139, ..core(Fault::OldAnswersSendChunks, "section 7", &[], "", &[WITH_REPEATS]) },
     lease(Fault::LeaseDuringTransfer, "raft_s28"),
     lease(Fault::LeaseIgnoresDrift, "6.4.1"),

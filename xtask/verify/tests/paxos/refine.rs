@@ -33,12 +33,12 @@ fn the_specification_rejects_planted_faults() {
     // To save time, each search begins at a seed that is known to reveal the fault.
     for (fault, from, action) in [
         (Fault::KeepOwnLog, 4, "Lead"),
-        (Fault::AdoptLongest, 370, "Lead"),
+        (Fault::AdoptLongest, 574, "Lead"),
         (Fault::LeadWithoutQuorum, 0, "Lead"),
         (Fault::CountOldLogs, 45, "Lead"),
         (Fault::ForgetPromise, 0, "SendPromise"),
-        (Fault::AcceptOldLeader, 30, "Accept"),
-        (Fault::AcceptGap, 359, "Accept"),
+        (Fault::AcceptOldLeader, 168, "Accept"),
+        (Fault::AcceptGap, 370, "Accept"),
         (Fault::AnswerBeforeSync, 0, "Accept"),
         (Fault::DecideOldEntries, 1, "Learn"),
         (Fault::CountUnsynced, 1, "Learn"),
