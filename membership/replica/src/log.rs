@@ -26,7 +26,7 @@ use synod_transport::ids::{LogIndex, WriteId};
 use synod_transport::log::Entry;
 use synod_transport::store::{Batch, FileProbe, LogStore, LogSummary, Receipt, StoreError};
 
-pub use blocking::{BlockingLog, LogError};
+pub use blocking::{BlockingLog, LogError, LogReader};
 use pages::{LARGEST_BYTES, Pages};
 use record::Header;
 use table::Change;
@@ -63,7 +63,7 @@ impl Default for LogOptions {
 ///   Its receipt waits only for the first step, so after a crash the log may begin earlier. A purge at an
 ///   entry that the log lacks is one transaction, and so is a truncation.
 /// - Writes go first, and wait for at most one page or step. If those are slow, they get a quarter of the
-///   time.
+///   time. With a [second connection](BlockingLog::reader), no write waits for a page.
 /// - Every error or panic of the database is [`StoreError::Fatal`], and nothing is written after it.
 /// - Dropping the log waits until the submitted batches are written and the database is dropped.
 pub struct ThreadedLog {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use synod_kit::until;
 use synod_paxos::log::MultiPaxos;
 use synod_raft::Raft;
-use synod_replica::log::{BlockingLog, LogError, LogOptions, ThreadedLog};
+use synod_replica::log::{BlockingLog, LogError, LogOptions, LogReader, ThreadedLog};
 use synod_replica::{Options, Replica, RosterHistory, Start, Status, blocking};
 use synod_transport::log::Entry;
 use synod_transport::replication::ReplicatedLog;
@@ -27,11 +27,13 @@ struct Disk {
     /// Each read takes 200 ms.
     is_slow: AtomicBool,
     reads: AtomicUsize,
+    has_reader: AtomicBool,
     /// The most keys that one transaction has removed, beyond as many as it has inserted.
     most_removed: AtomicUsize,
 }
 
 /// Reads wait while a test holds the lock, but only once the log is open.
+#[derive(Clone)]
 struct Table(Arc<Disk>, Arc<RwLock<()>>, Arc<AtomicBool>);
 
 impl BlockingLog for Table {
@@ -54,6 +56,11 @@ impl BlockingLog for Table {
         self.0.most_removed.fetch_max(removed.saturating_sub(insert.len()), SeqCst);
         rows.extend(insert.iter().cloned());
         Ok(())
+    }
+
+    fn reader(&mut self) -> Result<Option<LogReader>, LogError> {
+        let mut second = self.clone();
+        Ok(self.0.has_reader.load(SeqCst).then(|| Box::new(move |from, limit| second.read(from, limit)) as _))
     }
 }
 
@@ -207,6 +214,7 @@ macro_rules! on_all_clusters {
 
 on_all_clusters!(
     the_leader_stays_while_slow_reads_bring_a_follower_up_to_date,
+    with_a_second_connection_no_write_waits_for_a_read_that_a_purge_then_overtakes,
     heartbeats_go_on_while_a_replay_waits_for_the_database,
     the_purge_after_a_snapshot_comes_in_steps
 );
@@ -227,6 +235,31 @@ fn the_leader_stays_while_slow_reads_bring_a_follower_up_to_date(cluster: &Clust
     });
     let reads = disk.reads.load(SeqCst) - before.1;
     assert!(reads < 40, "{reads} reads for 200 entries");
+}
+
+fn with_a_second_connection_no_write_waits_for_a_read_that_a_purge_then_overtakes(cluster: &Cluster) {
+    cluster.disks.iter().for_each(|it| it.has_reader.store(true, SeqCst));
+    let leader = cluster.start_all();
+    let (follower, disk) = ((leader + 1) % 3, &cluster.disks[leader]);
+    for purges in [false, true] {
+        cluster.stop(follower);
+        (0..150).for_each(|_| cluster.write(leader, 250_000));
+        let (reads, gate) = (disk.reads.load(SeqCst), cluster.gate.write().unwrap());
+        cluster.start(follower);
+        until(|| disk.reads.load(SeqCst) > reads);
+        (0..20).for_each(|_| cluster.write(leader, 1000));
+        if purges {
+            match cluster.node(leader) {
+                Node::Tokio(it) => cluster.runtime.block_on(it.snapshot()).unwrap(),
+                Node::Blocking(it) => it.snapshot().unwrap(),
+            };
+            until(|| disk.rows.lock().unwrap().len() < 20);
+        }
+        drop(gate);
+        let applied = cluster.status(leader).applied;
+        until(|| cluster.status(follower).applied >= applied);
+        assert_eq!(cluster.status(leader).problem, None);
+    }
 }
 
 fn heartbeats_go_on_while_a_replay_waits_for_the_database(cluster: &Cluster) {

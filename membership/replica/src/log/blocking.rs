@@ -7,6 +7,9 @@ use synod_transport::store::FileProbe;
 /// Any error of a database. It stops the log.
 pub type LogError = Box<dyn std::error::Error + Send + Sync>;
 
+/// [`BlockingLog::read`] on another connection.
+pub type LogReader = Box<dyn FnMut(u64, usize) -> Result<Vec<Vec<u8>>, LogError> + Send>;
+
 /// A durable table of opaque values, sorted by integer keys, for a [`ThreadedLog`](super::ThreadedLog).
 ///
 /// Key 0 holds a small header. The other keys are log indexes, so they fit a signed 64-bit column. If your
@@ -14,8 +17,8 @@ pub type LogError = Box<dyn std::error::Error + Send + Sync>;
 /// that keeps a second process out.
 ///
 /// All methods run on the log's thread. They may block, but must not wait for the runtime that runs the
-/// replica, because the replica sometimes waits for them. A write waits for the read in progress, so a read
-/// should take well under the election timeout.
+/// replica, because the replica sometimes waits for them. Without a [`reader`](Self::reader), a write waits
+/// for the read in progress, so a read should take well under the election timeout.
 ///
 /// ```
 /// use std::{collections::BTreeMap, ops::Range};
@@ -46,6 +49,12 @@ pub trait BlockingLog: Send + 'static {
     /// Removes the keys in these ranges and then inserts these values, **in one transaction that is synced
     /// to the disk before this returns**. No range is empty, and no inserted key exists after the removal.
     fn write(&mut self, remove: &[Range<u64>], insert: &[(u64, Vec<u8>)]) -> Result<(), LogError>;
+
+    /// If your database can read while it writes, return a second connection. It gets a thread of its own, so
+    /// that a follower that is far behind delays no write. It must see every write that has returned.
+    fn reader(&mut self) -> Result<Option<LogReader>, LogError> {
+        Ok(None)
+    }
 
     /// Returns a check that the database's files still exist. It isn't called after the log is dropped.
     fn file_probe(&self) -> Option<FileProbe> {

@@ -10,7 +10,7 @@ use synod_transport::ids::{LogIndex, Position};
 use synod_transport::log::Entry;
 use synod_transport::store::LogSummary;
 
-use super::blocking::{BlockingLog, LogError};
+use super::blocking::{BlockingLog, LogError, LogReader};
 use super::record::{Header, decode_entry, encode, encode_entry};
 use super::sizes::{position, reach};
 
@@ -88,19 +88,7 @@ impl<'a> Table<'a> {
     }
 
     pub(super) fn read(&mut self, first: LogIndex, last: LogIndex) -> Result<Vec<Entry>, LogError> {
-        let (mut entries, mut next) = (Vec::new(), first);
-        while next <= last {
-            let limit = usize::try_from(last.next().since(next))?;
-            let page = self.database.read(next.get(), limit)?;
-            if page.is_empty() {
-                return Err(format!("entry {next} is missing").into());
-            }
-            for value in page.into_iter().take(limit) {
-                entries.push(decode_entry(next, value)?);
-                next = next.next();
-            }
-        }
-        Ok(entries)
+        read_entries(&mut |from, limit| self.database.read(from, limit), first..=last)
     }
 
     /// Like [`read`](Self::read), but skips the entries that have been removed since the request.
@@ -114,6 +102,10 @@ impl<'a> Table<'a> {
         // Removing as many entries as are appended keeps the table from growing during a purge.
         let least = self.header.base.index.plus(change.append.len() as u64);
         self.commit(if is_new { least.max(self.step_end()) } else { least }, change)
+    }
+
+    pub(super) fn reader(&mut self) -> Result<Option<LogReader>, LogError> {
+        self.database.reader()
     }
 
     pub(super) fn is_purging(&self) -> bool {
@@ -157,6 +149,26 @@ impl<'a> Table<'a> {
         append.for_each(|entry| self.stored.push_sized(entry.position.term, entry.payload.len()));
         Ok(())
     }
+}
+
+/// Fails unless `read` returns exactly these entries.
+pub(super) fn read_entries(
+    read: &mut impl FnMut(u64, usize) -> Result<Vec<Vec<u8>>, LogError>,
+    indexes: RangeInclusive<LogIndex>,
+) -> Result<Vec<Entry>, LogError> {
+    let (mut entries, (mut next, last)) = (Vec::new(), indexes.into_inner());
+    while next <= last {
+        let limit = usize::try_from(last.next().since(next))?;
+        let page = read(next.get(), limit)?;
+        if page.is_empty() {
+            return Err(format!("entry {next} is missing").into());
+        }
+        for value in page.into_iter().take(limit) {
+            entries.push(decode_entry(next, value)?);
+            next = next.next();
+        }
+    }
+    Ok(entries)
 }
 
 /// Tries an empty table, and leaves it empty. Otherwise a wrong order or range would destroy entries on all

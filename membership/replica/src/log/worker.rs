@@ -12,15 +12,17 @@ use synod_transport::ids::{LogIndex, WriteId};
 use synod_transport::log::Entry;
 use synod_transport::store::{FileProbe, LogSummary, StoreError};
 
-use super::blocking::{BlockingLog, LogError};
+use super::blocking::{BlockingLog, LogError, LogReader};
 use super::pages::SHORT;
-use super::table::{Change, Table};
+use super::table::{Change, Table, read_entries};
 use super::window::Window;
 
 /// Limits the effect of a single hiccup, or of a process that was paused.
 const LONGEST_REST: Duration = Duration::from_secs(3);
 
 pub(super) struct Worker {
+    /// Has a sender of jobs, so it is dropped first.
+    reader: Option<(Sender<RangeInclusive<LogIndex>>, JoinOnDrop)>,
     /// Bounded by the log's limit on bytes in flight. It is dropped before the thread, which then ends.
     jobs: Sender<Job>,
     shared: Arc<Shared>,
@@ -33,6 +35,7 @@ pub(super) struct Opened {
     pub(super) summary: LogSummary,
     pub(super) window: Window,
     pub(super) probe: Option<FileProbe>,
+    reader: Option<LogReader>,
 }
 
 enum Job {
@@ -72,8 +75,16 @@ impl Worker {
                 serve(table, &queue, &of_thread);
             }
         })?;
-        let worker = Self { jobs, shared, _thread: JoinOnDrop(Some(thread)) };
-        let opened = opened.recv().map_err(|_| worker.failure())?;
+        let mut worker = Self { reader: None, jobs, shared, _thread: JoinOnDrop(Some(thread)) };
+        let mut opened: Opened = opened.recv().map_err(|_| worker.failure())?;
+        if let Some(reader) = opened.reader.take() {
+            let ((fetches, queue), jobs, shared) =
+                (channel(), worker.jobs.clone(), Arc::clone(&worker.shared));
+            let thread = thread::Builder::new().name("synod-log-reader".to_owned());
+            let thread =
+                thread.spawn(move || read_ahead(reader, &queue, &jobs, &shared).unwrap_or_default())?;
+            worker.reader = Some((fetches, JoinOnDrop(Some(thread))));
+        }
         Ok((worker, opened))
     }
 
@@ -93,8 +104,11 @@ impl Worker {
     }
 
     pub(super) fn fetch(&self, indexes: RangeInclusive<LogIndex>) {
-        // If the thread has just failed, the next poll reports that.
-        let _ = self.jobs.send(Job::Fetch(indexes));
+        // If a thread has just failed, the next poll reports that.
+        match &self.reader {
+            Some((fetches, _)) => drop(fetches.send(indexes)),
+            None => drop(self.jobs.send(Job::Fetch(indexes))),
+        }
     }
 
     pub(super) fn take_fetched(&self) -> Option<(Vec<Entry>, Duration)> {
@@ -122,13 +136,14 @@ fn open<'a>(
     reply: &Sender<Opened>,
 ) -> Result<Table<'a>, LogError> {
     let mut opened = Opened { probe: database.file_probe(), ..Opened::default() };
-    let table = Table::open(database, |entry| {
+    let mut table = Table::open(database, |entry| {
         opened.summary.push_entry((&entry).into());
         opened.window.push(WriteId::ZERO, entry);
         opened.window.evict(WriteId::ZERO, recent_bytes);
     })?;
     (opened.summary.base, opened.summary.hard_state) = (table.header.base, table.header.hard_state);
-    reply.send(opened)?;
+    opened.reader = table.reader()?;
+    reply.send(opened).map_err(|_| "nobody waits for the log")?;
     Ok(table)
 }
 
@@ -175,6 +190,26 @@ fn serve(mut table: Table<'_>, queue: &Receiver<Job>, shared: &Shared) -> Option
             shared.attempt("purge", || table.purge())?;
         }
         rests_until = Instant::now() + rest_after(start.elapsed());
+    }
+}
+
+/// Fetches pages on the second connection, until the log is dropped.
+fn read_ahead(
+    mut reader: LogReader,
+    queue: &Receiver<RangeInclusive<LogIndex>>,
+    jobs: &Sender<Job>,
+    shared: &Shared,
+) -> Option<()> {
+    loop {
+        let (indexes, start) = (queue.recv().ok()?, Instant::now());
+        match shared.attempt("read", || Ok(read_entries(&mut reader, indexes.clone())))? {
+            Ok(entries) => shared.publish(|progress| progress.fetched = Some((entries, start.elapsed()))),
+            // A purge or a truncation may have overtaken this read. Only the writing thread can tell.
+            Err(error) => {
+                tracing::debug!("a page of the log is read again on the first connection: {error}");
+                jobs.send(Job::Fetch(indexes)).ok()?;
+            }
+        }
     }
 }
 
