@@ -157,8 +157,7 @@ async fn no_write_fails_when_long_links_lose_most_of_their_bandwidth() {
         let node = cluster.node(before);
         let client = if is_default { node.client() } else { node.groups().open("a").await.unwrap() };
         let (term, text) = (node.status().term, "x".repeat(MIB / 4));
-        // One more would exceed a group's share of `max_bytes_in_flight`.
-        let callers = futures_util::future::join_all((0..31).map(async |_| {
+        let callers = futures_util::future::join_all((0..32).map(async |_| {
             loop {
                 let outcome = client.call(&text).await;
                 assert_eq!(outcome, Ok(()), "{protocol:?}, {is_default}");

@@ -33,7 +33,7 @@ use crate::storage::sources::Source;
 
 /// How many bytes a request in progress counts against the limit, in addition to its length.
 const REQUEST_BYTES: usize = 1024;
-/// One group may use the node's `max_bytes_in_flight` divided by this number.
+/// A group takes requests until it has used the node's `max_bytes_in_flight` divided by this number.
 const SHARES: usize = 8;
 /// After a change, one check computes checksums, and the next one compares them.
 const CHECKS: u8 = 2;
@@ -350,7 +350,7 @@ impl GroupHost {
         let limit = self.options.max_bytes_in_flight;
         let own = counter(&replica.bytes_in_flight).fetch_add(cost, Relaxed);
         let all = counter(&self.bytes_in_flight).fetch_add(cost, Relaxed);
-        let fits = own + cost <= limit / SHARES && all + cost <= limit;
+        let fits = own < limit / SHARES && all + cost <= limit;
         Admitted {
             host: self,
             replica,
