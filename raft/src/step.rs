@@ -76,6 +76,7 @@ impl<H: ConfigurationHistory> Machine for Raft<H> {
             self.on_leader_down();
         }
         if let State::Leader(leader) = &mut self.state {
+            leader.followers.peer_down(self.replica.history.members().slot(peer), self.now, &self.config);
             if leader.transfer.as_mut().is_some_and(|it| it.peer_down(peer)) {
                 leader.heartbeat_at = self.now;
             }

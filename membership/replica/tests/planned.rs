@@ -59,18 +59,20 @@ async fn history(world: &mut World) -> Vec<&'static str> {
         world.disks[address].image().sync = Duration::from_millis(world.pick(&[0, 2, 8]));
     }
     world.write("a", 1).await;
-    let (load, mut learners) = (Load::start(world, nodes, 24, 2000), Vec::new());
-    let mut changes = Vec::new();
+    let (mut changes, mut learners) = (Vec::new(), Vec::new());
     for _ in 0..4 {
-        pass(100 + world.rng.below(300)).await;
+        // The load ends after each change, because a node that has been down can't catch up on a saturated link.
+        let load = Load::start(world, nodes, 24, 2000);
+        pass(300 + world.rng.below(300)).await;
         let (leader, before) = (world.leader(nodes).await, elections(world, nodes).await);
         let change = change(world, nodes, leader, &mut learners).await;
         let needed = u64::from(change.contains("leader"));
+        pass(200).await;
+        load.end(world).await.assert_undisturbed(999);
+        world.verify(nodes).await;
         assert_eq!(elections(world, nodes).await - before, needed, "{changes:?}, then {change}");
         changes.push(change);
     }
-    load.end(world).await.assert_undisturbed(999);
-    world.verify(nodes).await;
     changes
 }
 
@@ -90,7 +92,6 @@ async fn change(
             world.crash(subject);
             pass(world.pick(&[0, 100])).await;
             world.open(subject, Start::Join).await.unwrap();
-            world.verify(&[subject]).await;
             if subject == leader { "stop of the leader" } else { "stop of a follower" }
         }
         1 if voters.len() >= 3 => {

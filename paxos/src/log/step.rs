@@ -80,6 +80,7 @@ impl<H: ConfigurationHistory> Machine for MultiPaxos<H> {
             self.on_leader_down();
         }
         if let State::Leading(leader) = &mut self.state {
+            leader.followers.peer_down(self.replica.history.members().slot(peer), self.now, &self.config);
             if leader.transfer.as_mut().is_some_and(|it| it.peer_down(peer)) {
                 leader.heartbeat_at = self.now;
             }

@@ -52,6 +52,8 @@ pub struct Progress {
     window: u32,
     /// The acknowledgements since the window has changed.
     calm: u32,
+    /// An election timeout after the peer's process was last reported to have ended.
+    pub(super) restarts_until: Instant,
     /// The last round of heartbeats that the peer answered.
     pub round: u64,
     /// The last round that had begun when the peer last answered anything.
@@ -80,6 +82,7 @@ impl Progress {
             in_flight: VecDeque::new(),
             window,
             calm: 0,
+            restarts_until: Instant::ZERO,
             round: 0,
             heard_in: 0,
             timer: Retransmission::default(),
@@ -249,7 +252,8 @@ impl Progress {
         if config.check_quorum && interval(round) > interval(self.round) {
             let sent = Instant::from_nanos(round);
             // The peer was away, so its losses say nothing about the link, and it may have come back on another route.
-            if now.since(Instant::from_nanos(self.round)) > config.election_timeout {
+            let has_restarted = now < self.restarts_until && self.window < config.max_messages_in_flight;
+            if has_restarted || now.since(Instant::from_nanos(self.round)) > config.election_timeout {
                 self.window = config.max_messages_in_flight;
                 self.bytes.forget_link();
             }

@@ -93,6 +93,11 @@ impl Pipeline {
 }
 
 impl Reordering {
+    /// Whether the sender has restarted since its last request.
+    pub(super) fn is_restarted(&self, request: Sequence) -> bool {
+        self.next > 0 && request.series != self.series
+    }
+
     /// Returns the frames that are due now. Those of a late or repeated request are, as the protocols allow.
     pub(super) fn accept(&mut self, request: Sequence, frames: Vec<Bytes>) -> Vec<Bytes> {
         if request.series != self.series {

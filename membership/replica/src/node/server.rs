@@ -85,7 +85,12 @@ impl Node {
             if !frames.is_empty() {
                 peer.heard_at = self.runtime.now();
             }
-            peer.early.entry(class).or_default().accept(sequence, frames)
+            let early = peer.early.entry(class).or_default();
+            // A process may be back before anybody has been refused.
+            if class == Class::Control && !leads && early.is_restarted(sequence) {
+                self.report_down(from);
+            }
+            early.accept(sequence, frames)
         });
         let mut due = due.into_iter().flatten().map(|bytes| Received { from, class, bytes });
         let has_room =

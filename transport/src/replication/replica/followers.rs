@@ -9,6 +9,7 @@ use crate::machine::Fatal;
 use crate::quorum::{ConfigurationHistory, Members, NodeSet, QuorumSystem as _};
 use crate::replication::{Config, Flow, Progress};
 use crate::store::snapshot::Chunk;
+use crate::time::Instant;
 
 /// The content of one message to a node that lacks entries. `C` is the type of configurations.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -275,21 +276,28 @@ impl Followers {
         }
     }
 
+    /// A peer's process has ended. If it restarts at once, it gets entries at the same rate as before.
+    pub fn peer_down(&mut self, slot: Option<usize>, now: Instant, config: &Config) {
+        if let Some(progress) = slot.and_then(|slot| self.peers.get_mut(slot)) {
+            progress.restarts_until = now.plus(config.election_timeout);
+        }
+    }
+
     /// The peers whose last answered round of heartbeats fulfils a condition.
     pub fn answered(&self, is: impl Fn(u64) -> bool) -> NodeSet {
         let answered = self.peers.iter().enumerate().filter(|(_, peer)| peer.round > 0 && is(peer.round));
         answered.fold(NodeSet::EMPTY, |set, (slot, _)| set.with(slot))
     }
 
-    /// The members whose votes wouldn't hold a quorum back: they lack at most one message of what is committed,
-    /// or only entries that are on their way. They also have the latest configuration, which they need to vote.
+    /// The members whose votes wouldn't hold a quorum back: of the committed entries, they lack at most one
+    /// message, or only what is on its way. They also have the latest configuration, which they need to vote.
     pub fn caught_up<H: ConfigurationHistory>(&self, replica: &Replica<H>, config: &Config) -> NodeSet {
         let latest = replica.latest_configuration().unwrap_or_default().index;
         let has_caught_up = |slot: usize, matched: LogIndex| {
             let is_close = replica.commit.since(matched) <= u64::from(config.max_batch)
                 && replica.log.bytes_between(matched, replica.commit) <= config.max_batch_bytes;
-            let is_streaming = self.peers.get(slot).is_some_and(|it| it.flow == Flow::Stream);
-            matched >= latest && (is_close || is_streaming && !self.lacks(slot, replica))
+            let is_sent = |it: &Progress| it.flow == Flow::Stream && it.next > replica.commit;
+            matched >= latest && (is_close || self.peers.get(slot).is_some_and(is_sent))
         };
         let found = self.matched.iter().enumerate().filter(|(slot, matched)| has_caught_up(*slot, **matched));
         found.map(|(slot, _)| slot).chain(self.own).fold(NodeSet::EMPTY, NodeSet::with)
