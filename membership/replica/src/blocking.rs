@@ -109,7 +109,8 @@ impl<V: Service + Send + 'static> Replica<V> {
         block_on(self.node.transfer(to))
     }
 
-    /// Takes a snapshot of this node's service, and returns the last entry in it. This has no timeout.
+    /// Takes a snapshot of this node's service, and returns the last entry in it. After [`Options::timeout`], the
+    /// call fails, although the snapshot may still be taken.
     pub fn snapshot(&self) -> Result<LogIndex, CallError> {
         block_on(self.node.snapshot())
     }

@@ -64,7 +64,8 @@ impl Default for LogOptions {
 ///   entry that the log lacks is one transaction, and so is a truncation.
 /// - Writes go first, and wait for at most one page or step. If those are slow, they get a quarter of the
 ///   time. With a [second connection](BlockingLog::reader), no write waits for a page.
-/// - Every error or panic of the database is [`StoreError::Fatal`], and nothing is written after it.
+/// - Every error or panic of the database is [`StoreError::Fatal`], and nothing is written after it. Only a
+///   read that fails on the second connection is first repeated on the first.
 /// - Dropping the log waits until the submitted batches are written and the database is dropped.
 pub struct ThreadedLog {
     /// The log with all submitted batches.

@@ -41,6 +41,7 @@ in_virtual_time! {
     #[synod_slow::slow] a_leader_with_a_slow_disk_hands_over_to_a_healthy_voter_and_answers_its_writes,
     a_killed_leader_is_replaced_well_before_the_election_timeout,
     a_leader_that_only_one_follower_cannot_reach_stays,
+    a_leader_whose_stop_is_cancelled_takes_writes_again,
 }
 
 scenarios!(
@@ -151,6 +152,18 @@ async fn a_leader_that_only_one_follower_cannot_reach_stays(world: &mut World) {
     pass(3000).await;
     load.end(world).await.assert_undisturbed(50);
     assert_eq!(world.node(others(leader)[1]).status().leader, Some(world.id(leader)));
+}
+
+async fn a_leader_whose_stop_is_cancelled_takes_writes_again(world: &mut World) {
+    cluster(world, &["a"], 0).await;
+    world.disks["a"].image().sync = Duration::from_millis(100);
+    let node = world.node("a");
+    let stop = async {
+        pass(1).await;
+        tokio::time::timeout(Duration::from_millis(10), node.stop()).await.unwrap_err();
+    };
+    tokio::join!(world.try_write("a"), stop).0.unwrap();
+    world.try_write("a").await.unwrap();
 }
 
 async fn the_only_voter_answers_its_writes_before_it_stops(world: &mut World) {

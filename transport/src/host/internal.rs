@@ -12,12 +12,13 @@ use crate::time::Instant;
 
 /// The position of the last entry that the host has handed out, or that the service had before the start.
 pub fn last_applied<M: Machine, S: LogStore>(host: &Host<M, S>) -> Position {
-    let (index, base) = (host.applied(), host.store().summary().base);
-    let mut entries = Vec::new();
-    if index > base.index && host.store().read(index, index, usize::MAX, &mut entries).is_ok() {
-        return entries.first().map_or(base, |entry| entry.position);
-    }
-    Position { index, ..base }
+    let (index, log) = (host.applied(), host.store().summary());
+    let mut ends = log.runs.iter().scan(log.base.index, |end, run| {
+        *end = end.plus(run.count.into());
+        Some((*end, run.term))
+    });
+    let run = ends.find(|(end, _)| *end >= index).filter(|_| index > log.base.index);
+    Position { index, term: run.map_or(log.base.term, |(_, term)| term) }
 }
 
 /// Why a node's log, snapshot and state don't belong together.

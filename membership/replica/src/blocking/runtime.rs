@@ -33,6 +33,8 @@ pub(super) struct Slot<V>(RwLock<Option<Node<V>>>);
 struct Running<M: Machine, V> {
     slot: Arc<Slot<V>>,
     control: Control<M>,
+    /// Bounds a snapshot, because a stop waits for all calls.
+    timeout: Duration,
 }
 
 /// Starts the driver, and puts it into `slot`.
@@ -48,7 +50,7 @@ pub(super) fn drive<L: ReplicatedLog<RosterHistory> + Send + 'static, V: Service
         Node::builder(machine, stores.log, stores.service).snapshots(stores.snapshots).options(limits);
     let control = builder.control();
     slot.set(Some(builder.start(links).map_err(|error| OpenError::Runtime(error.into()))?));
-    Ok(Arc::new(Running { slot, control }))
+    Ok(Arc::new(Running { slot, control, timeout: options.timeout }))
 }
 
 pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
@@ -136,7 +138,7 @@ impl<L: ReplicatedLog<RosterHistory> + 'static, V: Service + Send + 'static> Dri
     }
 
     fn snapshot(&self) -> Outcome<'_, LogIndex> {
-        Box::pin(async { self.slot.with(|node| node.snapshot(Duration::MAX)) })
+        Box::pin(async { self.slot.with(|node| node.snapshot(self.timeout)) })
     }
 
     fn report(&self) -> Result<Report, CallError> {

@@ -100,9 +100,10 @@ impl View {
             // All replicas that are ready count as equal, although they are at different entries.
             let applied = fitness.applied.min(matched.unwrap_or(self.settled)).min(self.settled);
             let (fitness, matched) = (Fitness { applied, ..fitness }, matched.unwrap_or_default());
-            let is_live = fitness.ability != Ability::Unknown || now.live.contains(slot);
-            let was_chosen = self.standing.last_choice == Some(id);
-            let is_better = is_live && configuration.votes(id) && fitness > own;
+            let (is_live, was_chosen) = (now.live.contains(slot), self.standing.last_choice == Some(id));
+            // A new leader may not have heard from a replica yet whose node has answered.
+            let may_run = is_live || fitness.ability != Ability::Unknown;
+            let is_better = may_run && configuration.votes(id) && fitness > own;
             is_better.then_some(Candidate { is_live, fitness, was_chosen, preference, matched, id })
         });
         successor(now.leader, candidates)

@@ -19,6 +19,8 @@ use super::window::Window;
 
 /// Limits the effect of a single hiccup, or of a process that was paused.
 const LONGEST_REST: Duration = Duration::from_secs(3);
+/// After this long without a write, other work gets all of the thread's time.
+const IDLE_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) struct Worker {
     /// Has a sender of jobs, so it is dropped first.
@@ -149,7 +151,7 @@ fn open<'a>(
 
 /// Works until the log is dropped, or returns `None` after a failure.
 fn serve(mut table: Table<'_>, queue: &Receiver<Job>, shared: &Shared) -> Option<()> {
-    let (mut fetch, mut rests_until) = (None, Instant::now());
+    let (mut fetch, mut rests_until, mut written_at) = (None, Instant::now(), None::<Instant>);
     loop {
         let first = match fetch.is_some() || table.is_purging() {
             true => queue.recv_timeout(rests_until.saturating_duration_since(Instant::now())),
@@ -178,6 +180,7 @@ fn serve(mut table: Table<'_>, queue: &Receiver<Job>, shared: &Shared) -> Option
         if let Some(change) = changes.into_iter().reduce(Change::then) {
             shared.attempt("write", || table.write(change))?;
             shared.publish(|progress| progress.durable = through);
+            written_at = Some(Instant::now());
         }
         let start = Instant::now();
         if start < rests_until {
@@ -189,7 +192,9 @@ fn serve(mut table: Table<'_>, queue: &Receiver<Job>, shared: &Shared) -> Option
         } else if table.is_purging() {
             shared.attempt("purge", || table.purge())?;
         }
-        rests_until = Instant::now() + rest_after(start.elapsed());
+        if written_at.is_some_and(|at| at.elapsed() < IDLE_AFTER) {
+            rests_until = Instant::now() + rest_after(start.elapsed());
+        }
     }
 }
 

@@ -82,7 +82,8 @@ where
         rng: Mutex::new(rng),
         state: Mutex::new(State { identity, ..State::default() }),
         proposals: Default::default(),
-        is_draining: false.into(),
+        stops: Default::default(),
+        drains: Default::default(),
         end: OnceLock::new(),
     }));
     if identity.is_member() {

@@ -16,7 +16,8 @@ impl Node {
                 (term, Ok(_)) => term.map_or(Poll::Pending, |term| Poll::Ready(Ok(term))),
             });
             let term = term.await?;
-            match self.driver()?.catch_up(self.options.timeout).await {
+            // A sole voter may lead before its launch has ended.
+            match async { self.driver()?.catch_up(self.options.timeout).await }.await {
                 Ok(()) if self.leading_term() == Some(term) => return Ok(term),
                 Ok(()) => {}
                 Err(error) => {

@@ -40,7 +40,7 @@ pub(crate) trait Driver: Send + Sync {
     /// Waits until the service has every write that was acknowledged before this call.
     fn catch_up(&self, timeout: Duration) -> Outcome<'_, ()>;
 
-    /// Takes as long as it needs. Returns the last entry in the snapshot.
+    /// Returns the last entry in the snapshot.
     fn snapshot(&self) -> Outcome<'_, LogIndex>;
 
     /// Fails once the driver has ended.

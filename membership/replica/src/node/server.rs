@@ -39,7 +39,7 @@ impl Node {
         let (report, state) = (self.report()?, self.state());
         let activity = Activity {
             leads: state.leader() == Some(state.identity.id),
-            is_stopping: state.is_stopping,
+            is_stopping: self.stops.any(),
             has_slow_disk: state.view.as_ref().is_some_and(|it| it.standing.has_slow_disk),
             awaits_outcome: sender.and_then(|id| state.peers.all.get(&id)).is_some_and(|it| it.calls.any()),
         };

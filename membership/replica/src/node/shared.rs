@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -39,8 +38,9 @@ pub(crate) struct Node {
     pub(super) rng: Mutex<Rng>,
     pub(super) state: Mutex<State>,
     pub(super) proposals: InProgress,
-    /// Set once a stopping node only finishes its writes.
-    pub(super) is_draining: AtomicBool,
+    /// The calls of `stop`, and those among them that only wait for the writes in flight.
+    pub(super) stops: InProgress,
+    pub(super) drains: InProgress,
     /// Why the node has ended.
     pub(super) end: OnceLock<CallError>,
 }
@@ -63,7 +63,6 @@ pub(super) struct State {
     pub(super) mistaken_for: Option<Identity>,
     /// Whether the driver or the protocol has asked for a handover since the last tick.
     pub(super) wants_successor: bool,
-    pub(super) is_stopping: bool,
     pub(super) is_candidate: bool,
     /// The tasks that wait for a change of the leadership. Each tick wakes them too, which bounds their number.
     pub(super) watchers: Vec<Waker>,
@@ -139,7 +138,7 @@ impl Node {
     /// A stop waits until the result is dropped.
     pub(super) fn begin_write(&self) -> Result<Arc<()>, CallError> {
         let write = self.proposals.begin();
-        match self.is_draining.load(SeqCst) {
+        match self.drains.any() {
             true => Err(CallError::Unavailable("the node is stopping".to_owned())),
             false => Ok(write),
         }

@@ -1,7 +1,6 @@
 //! What a node does without being asked, and how it ends.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::SeqCst;
 
 use synod_transport::store::FileProbe;
 
@@ -38,14 +37,14 @@ impl Node {
     /// A leader hands over first, so that a deploy needs no election timeout.
     pub(crate) async fn stop(self: &Arc<Self>) {
         let timeout = self.options.consensus.election_timeout;
-        self.state().is_stopping = true;
+        let _stop = self.stops.begin();
         // The voters would wait an election timeout for a candidate that has gone.
         let is_candidate = || self.report().is_ok() && self.state().is_candidate;
         self.wait_while(timeout, is_candidate).await;
         if self.leading_term().is_some() {
             self.step_down().await;
         }
-        self.is_draining.store(true, SeqCst);
+        let _drain = self.drains.begin();
         self.wait_while(timeout.saturating_mul(DRAIN_TIMEOUTS), || self.proposals.any()).await;
         self.release(self.report().err().unwrap_or(CallError::Stopped)).await;
     }

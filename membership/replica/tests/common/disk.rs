@@ -15,7 +15,7 @@ use synod_transport::store::{
     Batch, FileProbe, HardState, LogStore, LogSummary, MemLogStore, MemSnapshotStore, Receipt, SnapshotMeta,
     SnapshotStore, StoreError,
 };
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 /// The durable content of a node's three stores.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -125,7 +125,7 @@ impl LogStore for Log {
                 (ready!(self.store.poll_durable(cx))?.through().get() - self.earlier, self.disk.image().sync)
             }
         };
-        self.syncing = (!sync.is_zero()).then(|| (through, Box::pin(sleep(sync))));
+        self.syncing = (!sync.is_zero()).then(|| (through, Box::pin(sleep_until(Instant::now() + sync))));
         match through == 0 || self.syncing.is_some() {
             true => self.poll_durable(cx),
             false => Poll::Ready(Ok(Receipt::attest(WriteId::new(through)))),
