@@ -125,14 +125,15 @@ impl<L: ReplicatedLog<History>, M: Runs<L>> Observed<L, M> {
 
     fn show(&mut self, now: Instant, trigger: Trigger, has_news: bool) {
         let (protocol, is_asleep) = self.machine.protocol();
-        if protocol.take_resignation() {
-            self.stored.ask_for_successor();
-        }
+        let has_resigned = protocol.take_resignation();
         let (history, commit) = (protocol.history(), protocol.commit());
         let occasion = Occasion { now, is_timer: matches!(trigger, Trigger::Timer(_)), is_asleep, has_news };
         let has_new_members = self.tracker.observe(protocol, history.latest(), occasion, |update| {
             self.view.send_if_modified(update);
         });
+        if has_resigned {
+            self.stored.ask_for_successor();
+        }
         let standing = self.tracker.standing;
         self.observer.observe(&Observation { trigger, history, has_new_members, commit, standing });
     }

@@ -169,6 +169,18 @@ async fn a_leader_with_a_slow_disk_passes_over_a_stalled_voter_and_says_that_it_
     }
 }
 
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn on_slow_links_a_stalled_leader_stays_if_all_voters_are_stalled() {
+    let (cluster, faults) = start(Protocol::Raft).await;
+    let (client, stalled) = open(cluster.node(0), Protocol::Raft, true).await;
+    cluster.network(0).set_latency(Duration::from_millis(300));
+    faults.iter().for_each(|it| it.is_broken.store(true, Relaxed));
+    let term = cluster.node(stalled).status().term;
+    client.call(&String::new()).await.unwrap_err();
+    assert_eq!(cluster.node(stalled).status().term, term);
+}
+
 /// Time is real, because only a thread can stand still in a command.
 #[synod_slow::slow]
 #[tokio::test]

@@ -58,6 +58,15 @@ async fn assert_stalled(node: &Node<synod::Replica<Sum>>, text: &str) {
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
+async fn the_only_healthy_node_also_takes_over_if_its_answers_are_late() {
+    let cluster = start(3, Protocol::Raft, &[0, 1]).await;
+    cluster.network(0).set_latency(Duration::from_millis(300));
+    assert_eq!(cluster.node(0).client().with_timeout(Duration::from_secs(20)).call(&FATAL).await, Ok(13));
+    assert_eq!(cluster.leader().await, 2);
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
 async fn the_only_healthy_node_takes_over_and_the_stalled_ones_vote_for_it() {
     for protocol in PROTOCOLS {
         let mut cluster = start(3, protocol, &[0, 1]).await;

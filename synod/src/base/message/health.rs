@@ -67,7 +67,7 @@ impl Cause {
     ];
 }
 
-/// The health of all replicas on a node. They share most causes, so its size doesn't grow with the number of healthy ones.
+/// The health of all replicas on a node. They share most causes, so its size doesn't grow with the number of healthy, idle ones.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct NodeHealth {

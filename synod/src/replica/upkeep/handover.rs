@@ -5,22 +5,26 @@
 //! leadership returns to a node that can't lead.
 
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use synod_replica::internal::fitness::{Ability, Fitness};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::compaction::LocalReplica;
 use super::{DiskUpkeep, ReplicaSet, TICK};
 use crate::base::message::health::{Cause, DEFAULT_GROUP};
 use crate::replica::reports::Depth;
 
+/// A stalled leader asks for a successor at least once a second.
+const REPEATED_WITHIN: Duration = Duration::from_secs(2);
+
 pub(super) async fn before_stop(upkeep: &DiskUpkeep, set: &ReplicaSet) {
-    hand_over(upkeep, set, None, &|_| Some(Fitness::of(Ability::Nothing))).await;
+    hand_over(upkeep, set, None, Depth::Quick, &|_| Some(Fitness::of(Ability::Nothing))).await;
 }
 
 pub(super) async fn while_unable(upkeep: &DiskUpkeep, set: &ReplicaSet) {
-    let mut was_unable = false;
+    let (mut was_unable, mut asked_at) = (false, None::<Instant>);
     loop {
         let has_resigned = tokio::select! {
             biased;
@@ -30,7 +34,11 @@ pub(super) async fn while_unable(upkeep: &DiskUpkeep, set: &ReplicaSet) {
         // All replicas of a node share its disk.
         let cause = upkeep.group.changes.health.get().of(DEFAULT_GROUP).store;
         if cause.is_some() || has_resigned {
-            hand_over(upkeep, set, cause, &|it| reason_to_leave(it, cause)).await;
+            // The first attempt doesn't wait for a node that hangs, and those that follow allow for a slow link.
+            let is_repeated = has_resigned && asked_at.is_some_and(|at| at.elapsed() < REPEATED_WITHIN);
+            let depth = if is_repeated { Depth::Patient } else { Depth::Quick };
+            hand_over(upkeep, set, cause, depth, &|it| reason_to_leave(it, cause)).await;
+            asked_at = Some(Instant::now());
             sleep(TICK).await;
         }
         if was_unable && cause.is_none() {
@@ -44,7 +52,8 @@ pub(super) async fn while_unable(upkeep: &DiskUpkeep, set: &ReplicaSet) {
 fn reason_to_leave(replica: &LocalReplica, cause: Option<Cause>) -> Option<Fitness> {
     let has_resigned = replica.stored.wants_successor.swap(false, Relaxed);
     if has_resigned && replica.handle.status().stalled.is_some() {
-        return Some(Fitness::of(Ability::Nothing));
+        // A voter that doesn't answer may be stalled too, and would pass the leadership on.
+        return Some(Fitness::of(Ability::Unknown));
     }
     let is_slow = has_resigned && replica.view.borrow().standing.has_slow_disk;
     let slow = is_slow.then_some(Fitness { has_fast_disk: false, ..Fitness::of(Ability::Writes) });
@@ -59,6 +68,7 @@ async fn hand_over(
     upkeep: &DiskUpkeep,
     set: &ReplicaSet,
     cause: Option<Cause>,
+    depth: Depth,
     own_fitness: &(dyn Fn(&LocalReplica) -> Option<Fitness> + Sync),
 ) {
     let (changes, node) = (&upkeep.group.changes, upkeep.group.identity.id);
@@ -69,8 +79,7 @@ async fn hand_over(
     let nodes = leaders.iter().flat_map(|(_, it)| it.successor_nodes()).collect();
     // If all disks are slow, the others seem healthy between two of their syncs. And if every quorum has a slow disk, an election only adds syncs.
     let is_slow = cause == Some(Cause::SyncOverdue);
-    let reports =
-        changes.reports(nodes, if is_slow { Depth::Checkup { committed: 0 } } else { Depth::Quick }).await;
+    let reports = changes.reports(nodes, if is_slow { Depth::Checkup { committed: 0 } } else { depth }).await;
     let leaving = leaders.iter().filter(|(_, it)| !is_slow || it.have_quorum(&reports));
     let transfers = Vec::from_iter(
         leaving.filter_map(|(own, it)| Some(it.transfer(Some(it.successor(&reports, *own)?)))),
