@@ -1,10 +1,6 @@
 //! The traits for networks, which may lose messages.
 //!
-//! ```text
-//!            try_send(to, class, frame)                     poll_recv(out)
-//!  sender ──▶ bounded queue per (peer, class) ──▶ wire ──▶ bounded queue ──▶ receiver
-//!               │ Full: caller decides                        Received { from, class, bytes }
-//! ```
+//! A sender has a bounded queue for each peer and class, and decides what to do if it is full. The receiver's queue is bounded too.
 //!
 //! A frame can get lost or arrive twice. Frames of the same class on the same connection stay in order, but those of
 //! different classes can overtake each other, because classes never block each other. A receiver knows the sender from

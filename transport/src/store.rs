@@ -10,8 +10,7 @@
 //!     └──Persisted──────┴──────◀──Receipt(through)◀────┘  poll_durable
 //! ```
 //!
-//! A batch truncates the log, appends entries, replaces the hard state and purges old entries, in this order. After a crash,
-//! the store contains all batches up to some point, and each of them completely. A [`CellStore`] also keeps state by key.
+//! [`LogStore`] states what survives a crash. A [`CellStore`] also keeps state by key.
 //!
 //! The types prevent accidents. A sealed message needs a receipt, and a receipt needs `Receipt::attest`:
 //!
