@@ -46,7 +46,7 @@ async fn members(node: Node) -> Result<Json<Value>> {
     let members = node.members().await.map_err(failure)?.into_iter().map(|it| {
         json!({
             "id": it.id.get(), "url": it.address, "voter": it.is_voter, "leader": it.is_leader,
-            "lag": it.lag, "problem": it.problem,
+            "lag": it.lag, "applied": it.applied.map(|index| index.get()), "problem": it.problem,
         })
     });
     Ok(Json(members.collect()))

@@ -16,6 +16,10 @@ pub fn replica_message_seeds() -> Vec<Vec<u8>> {
     let lengths =
         [(0, 0), (1, 20), (2, 90), (3, 40), (16, 49), (17, 3), (18, 4), (19, 4), (20, 4), (255, 26)];
     let mut seeds = Vec::from(lengths.map(|(kind, len)| [vec![kind], vec![0; len]].concat()));
+    // The same with the fields that follow those of release 6.
+    seeds.extend(
+        [(&[16][..], 53), (&[20], 5), (&[255; 9], 34)].map(|(head, len)| [head, &vec![0; len]].concat()),
+    );
     let (head, contact) = ([&[1; 21][..], &[0; 8], &[1; 9]].concat(), [&[1][..], &[0; 23]].concat());
     seeds.extend(configuration_seeds().iter().map(|members| [&head[..], members, &contact].concat()));
     assert!(seeds.iter().all(|seed| reencode(seed).is_some()));

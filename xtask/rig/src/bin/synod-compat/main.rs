@@ -6,6 +6,7 @@ mod cluster;
 mod features;
 mod load;
 mod release;
+mod replicas;
 mod takeover;
 mod upgrade;
 

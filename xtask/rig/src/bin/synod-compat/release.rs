@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result};
 
 use crate::cargo::{Workspace, api_file, output};
 use crate::cluster::BOOKING;
+use crate::replicas::COMPOSED;
 
 pub(crate) const LATEST: &str = "89a2fa03";
 /// The releases that stop for another cluster, each by its own rule.
@@ -50,6 +51,11 @@ pub(crate) fn programs(root: &Path, commit: &str) -> Result<PathBuf> {
 /// The directory with a release's `synod-booking`.
 pub(crate) fn booking(root: &Path, commit: &str) -> Result<PathBuf> {
     cached(commit, "booking", [BOOKING.to_owned()], || extract(root, commit)?.build_release(&[BOOKING]))
+}
+
+/// The directory with a release's `synod-composed`.
+pub(crate) fn composed(root: &Path, commit: &str) -> Result<PathBuf> {
+    cached(commit, "composed", [COMPOSED.to_owned()], || extract(root, commit)?.build_release(&[COMPOSED]))
 }
 
 /// The directory with the latest release's API. Its format depends on the toolchain.

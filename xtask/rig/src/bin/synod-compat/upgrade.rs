@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use crate::cargo::Workspace;
 use crate::cluster::{BOOKING, Cluster, Node, SHARDS, WAIT, client};
 use crate::load::{Load, Writer};
-use crate::{release, takeover};
+use crate::{release, replicas, takeover};
 
 /// A node takes a snapshot after 64 MiB of commands, which are 256 values of the largest size.
 const BULK_BYTES: usize = 256 << 10;
@@ -19,6 +19,14 @@ const SEATS: u16 = 10_000;
 
 pub(crate) fn check(root: &Path) -> Result<bool> {
     let workspace = Workspace::open(root)?;
+    let (old, new) = (release::composed(root, release::LATEST)?, workspace.build(replicas::COMPOSED)?);
+    for (protocol, flag) in [("raft", ""), ("paxos", "--paxos")] {
+        if !passes(&format!("replicas of {}", release::LATEST), protocol, |_| {
+            replicas::run(flag, &old, &new)
+        })? {
+            return Ok(false);
+        }
+    }
     let new = workspace.build("synod-kv")?;
     for commit in release::RIVALS {
         let rival = release::programs(root, commit)?;

@@ -1,0 +1,103 @@
+//! Upgrades a cluster of `synod-replica`, whose requests have a format of their own. Each version leads the other.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+use synod_kit::{Cluster, http};
+
+use crate::cluster::WAIT;
+
+pub(crate) const COMPOSED: &str = "synod-composed";
+
+struct Replicas {
+    cluster: Cluster,
+    protocol: &'static str,
+    /// The keys below this number were acknowledged.
+    written: usize,
+}
+
+/// Returns the number of acknowledged writes. `protocol` is the program's flag for that.
+pub(crate) fn run(protocol: &'static str, old: &Path, new: &Path) -> Result<usize> {
+    let mut it = Replicas { cluster: Cluster::new(3)?, protocol, written: 0 };
+    (0..3).try_for_each(|node| it.start(node, old))?;
+    it.serve()?;
+    for (node, programs) in [(0, new), (1, new), (0, old), (2, new), (0, new)] {
+        it.cluster.kill(node)?;
+        it.start(node, programs)?;
+        for leader in 0..3 {
+            it.elect(leader)?;
+            it.serve()?;
+        }
+    }
+    Ok(it.written)
+}
+
+impl Replicas {
+    fn start(&mut self, node: usize, programs: &Path) -> Result<()> {
+        let urls = Vec::from_iter(self.cluster.addresses().iter().map(|it| format!("http://{it}"))).join(",");
+        let (address, protocol) = (self.cluster.address(node), self.protocol);
+        let flags = format!("--listen {address} --bootstrap {urls} --snapshot-after 10 {protocol}");
+        let mut command = self.cluster.command(&programs.join(COMPOSED).to_string_lossy(), &flags);
+        command.arg(self.cluster.data(node));
+        self.cluster.start(node, command)
+    }
+
+    /// Kills the leader, unless it is this node. The third node misses a write, so it can't win a Raft election.
+    fn elect(&mut self, wanted: usize) -> Result<()> {
+        let leader = self.leader()?;
+        if leader != wanted {
+            let third = 3 - leader - wanted;
+            self.cluster.kill(third)?;
+            self.write(wanted)?;
+            self.cluster.kill(leader)?;
+            self.cluster.restart(third)?;
+            self.write(wanted)?;
+            self.cluster.restart(leader)?;
+        }
+        Ok(())
+    }
+
+    /// Each node takes a write, has all writes, and lists the members.
+    fn serve(&mut self) -> Result<()> {
+        for node in 0..3 {
+            self.write(node)?;
+            for key in 0..self.written {
+                ensure!(
+                    self.call(node, &format!("GET /kv/{key}"), "")? == key.to_string(),
+                    "key {key} differs"
+                );
+            }
+            ensure!(self.members(node)?.len() == 3, "node {node} lists other members");
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, node: usize) -> Result<()> {
+        self.call(node, &format!("PUT /kv/{}", self.written), &self.written.to_string())?;
+        self.written += 1;
+        Ok(())
+    }
+
+    fn members(&mut self, node: usize) -> Result<Vec<Value>> {
+        Ok(serde_json::from_str(&self.call(node, "GET /members", "")?)?)
+    }
+
+    fn leader(&mut self) -> Result<usize> {
+        let members = self.members(0)?;
+        let leader = members.iter().find(|it| it.get("leader") == Some(&true.into()));
+        let address = leader.and_then(|it| it.get("url")?.as_str()?.strip_prefix("http://"));
+        address.and_then(|it| self.cluster.node_at(it)).context("no member leads")
+    }
+
+    /// Retries only while the node is unavailable, so a missing key fails at once.
+    fn call(&mut self, node: usize, head: &str, body: &str) -> Result<String> {
+        let address = self.cluster.address(node).to_owned();
+        let response = self.cluster.eventually(WAIT, head, || {
+            let response = http::request(&address, head, body)?;
+            ensure!(![503, 504].contains(&response.status), "{}", response.body);
+            Ok(response)
+        });
+        response?.ok().with_context(|| format!("{head} on node {node}"))
+    }
+}
