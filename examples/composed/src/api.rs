@@ -7,7 +7,7 @@ use axum::{Json, Router, body::Bytes, http::StatusCode};
 use serde_json::{Value, json};
 use synod_composed::state::Kv;
 use synod_replica::{CallError, Replica};
-use synod_transport::ids::NodeId;
+use synod_transport::ids::{LogIndex, NodeId};
 
 type Node = State<Replica<Kv>>;
 
@@ -46,7 +46,7 @@ async fn members(node: Node) -> Result<Json<Value>> {
     let members = node.members().await.map_err(failure)?.into_iter().map(|it| {
         json!({
             "id": it.id.get(), "url": it.address, "voter": it.is_voter, "leader": it.is_leader,
-            "lag": it.lag, "applied": it.applied.map(|index| index.get()), "problem": it.problem,
+            "lag": it.lag, "applied": it.applied.map(LogIndex::get), "problem": it.problem,
         })
     });
     Ok(Json(members.collect()))

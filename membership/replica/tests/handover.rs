@@ -211,7 +211,7 @@ async fn a_task_runs_only_while_its_node_leads(world: &mut World) {
                 Node::Tokio(it) => {
                     it.while_leader(|| async {
                         step();
-                        std::future::pending::<()>().await
+                        std::future::pending::<()>().await;
                     })
                     .await
                 }

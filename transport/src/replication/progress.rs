@@ -53,7 +53,7 @@ pub struct Progress {
     /// The acknowledgements since the window has changed.
     calm: u32,
     /// An election timeout after the peer's process was last reported to have ended.
-    pub(super) restarts_until: Instant,
+    restarts_until: Instant,
     /// The last round of heartbeats that the peer answered.
     pub round: u64,
     /// The last round that had begun when the peer last answered anything.
@@ -94,6 +94,11 @@ impl Progress {
             snapshot: LogIndex::ZERO,
             stored_less: None,
         }
+    }
+
+    /// The peer's process has ended. If it restarts within an election timeout, the link doesn't count as lossy.
+    pub fn peer_down(&mut self, now: Instant, config: &Config) {
+        self.restarts_until = now.plus(config.election_timeout);
     }
 
     /// Whether a message may be sent now.

@@ -279,7 +279,7 @@ impl Followers {
     /// A peer's process has ended. If it restarts at once, it gets entries at the same rate as before.
     pub fn peer_down(&mut self, slot: Option<usize>, now: Instant, config: &Config) {
         if let Some(progress) = slot.and_then(|slot| self.peers.get_mut(slot)) {
-            progress.restarts_until = now.plus(config.election_timeout);
+            progress.peer_down(now, config);
         }
     }
 
