@@ -1,5 +1,5 @@
 use synod_membership::configuration::ChangeError;
-use synod_transport::ids::{ClusterId, LogIndex};
+use synod_transport::ids::{ClusterId, LogIndex, NodeId};
 use synod_transport::replication::RestoreError;
 use synod_transport::store::StoreError;
 
@@ -79,10 +79,12 @@ impl From<ChangeError> for CallError {
     fn from(error: ChangeError) -> Self {
         match error {
             ChangeError::NotAMember(_) | ChangeError::Invalid(_) => Self::Refused(error.to_string()),
-            ChangeError::DeadVoterStays(id) => {
-                Self::Unavailable(format!("member {id} doesn't answer; start it, or remove it first"))
-            }
+            ChangeError::DeadVoterStays(id) => Self::Unavailable(dead_voter(id)),
             _ => Self::Unavailable(error.to_string()),
         }
     }
+}
+
+pub(crate) fn dead_voter(id: NodeId) -> String {
+    format!("member {id} doesn't answer; start it, or remove it first")
 }

@@ -42,6 +42,7 @@ in_virtual_time! {
     a_killed_leader_is_replaced_well_before_the_election_timeout,
     a_leader_that_only_one_follower_cannot_reach_stays,
     a_leader_whose_stop_is_cancelled_takes_writes_again,
+    a_removal_beside_a_dead_voter_is_refused_at_once_but_waits_for_one_that_restarts,
 }
 
 scenarios!(
@@ -164,6 +165,27 @@ async fn a_leader_whose_stop_is_cancelled_takes_writes_again(world: &mut World) 
     };
     tokio::join!(world.try_write("a"), stop).0.unwrap();
     world.try_write("a").await.unwrap();
+}
+
+async fn a_removal_beside_a_dead_voter_is_refused_at_once_but_waits_for_one_that_restarts(world: &mut World) {
+    let leader = cluster(world, &ABC, 0).await;
+    let ([running, dead], node) = (others(leader), world.node(leader));
+    let (running, advice) = (world.id(running), format!("member {} doesn't answer", world.id(dead)));
+    world.crash(dead);
+    pass(3000).await;
+    let begun = Instant::now();
+    assert_says(node.remove(running).await, &advice);
+    assert_says(node.demote(world.id(leader)).await, &advice);
+    assert!(begun.elapsed() < Duration::from_millis(100));
+
+    world.open(dead, Start::Join).await.unwrap();
+    pass(1000).await;
+    world.crash(dead);
+    let restart = async {
+        pass(500).await;
+        world.open(dead, Start::Join).await.unwrap();
+    };
+    tokio::join!(node.remove(running), restart).0.unwrap();
 }
 
 async fn the_only_voter_answers_its_writes_before_it_stops(world: &mut World) {

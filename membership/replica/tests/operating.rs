@@ -79,7 +79,7 @@ async fn no_change_costs_the_quorum(world: &mut World) {
     node.promote(id).await.unwrap();
     world.grow("a", "c").await;
     world.crash("b");
-    assert_says(node.remove(world.id("c")).await, "no live majority");
+    assert_says(node.remove(world.id("c")).await, "member 2 doesn't answer");
     assert_eq!(node.remove(id).await, Ok(()));
     world.write("c", 1).await;
 }

@@ -11,7 +11,6 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use synod_membership::configuration::{ChangeError, Configuration, Member, StoreId};
 use synod_node::{Consistency, Handle, Status};
-use synod_replica::internal::steps::voters;
 use synod_transport::ids::{Incarnation, NodeId};
 use tokio::sync::watch;
 
@@ -282,18 +281,10 @@ impl DefaultReplica {
         }))
     }
 
-    /// A running voter can't be removed beside a dead one. The refusal is final, so the protocol and the network
-    /// must agree on both nodes. They differ for a node that restarts or has only just crashed.
     pub(crate) fn require_removable(&self, id: u64) -> Result<(), Response> {
-        let (view, id) = (self.changes.replica.view.borrow(), NodeId::new(id));
-        let (members, now) = (&view.members.1, view.standing.situation.filter(|it| it.committed_own_term));
-        let is_live = |id| now.zip(members.ids().slot(id)).is_none_or(|(now, slot)| now.live.contains(slot));
-        let is_connected = |id| id == self.identity.id || self.changes.peers.reached(id).is_some();
-        let is_running = members.votes(id) && is_live(id) && is_connected(id);
-        match voters(members).into_iter().find(|id| !is_live(*id) && !is_connected(*id)) {
-            Some(dead) if is_running => Err(Response::Refused(dead_voter(dead))),
-            _ => Ok(()),
-        }
+        let is_connected = |id| self.changes.peers.reached(id).is_some();
+        let dead = self.changes.replica.view.borrow().dead_voter_beside(NodeId::new(id), is_connected);
+        dead.map_or(Ok(()), |dead| Err(Response::Refused(dead_voter(dead))))
     }
 
     async fn administer(&self, request: Request) -> Response {

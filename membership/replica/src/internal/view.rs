@@ -12,7 +12,7 @@ use synod_transport::replication::{Command, ReplicatedLog};
 use synod_transport::time::Instant;
 
 use super::fitness::{Ability, Fitness};
-use super::steps::{Goal, Step};
+use super::steps::{Goal, Step, voters};
 
 /// What a replica knows about its group.
 #[derive(Clone, Debug)]
@@ -107,6 +107,15 @@ impl View {
             is_better.then_some(Candidate { is_live, fitness, was_chosen, preference, matched, id })
         });
         successor(now.leader, candidates)
+    }
+
+    /// On a leader: a dead voter, beside which this running voter can't lose its vote. Such a refusal is final, so the
+    /// protocol and the network must agree on both nodes. They differ for a node that restarts or has only just crashed.
+    pub fn dead_voter_beside(&self, id: NodeId, is_connected: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        let (now, members) = (self.standing.situation.filter(|it| it.committed_own_term)?, &self.members.1);
+        let is_live = |id| members.ids().slot(id).is_some_and(|slot| now.live.contains(slot));
+        let is_running = members.votes(id) && is_live(id) && (id == now.leader || is_connected(id));
+        voters(members).into_iter().find(|id| is_running && !is_live(*id) && !is_connected(*id))
     }
 
     /// Whether this member could take writes at once, if it were the leader.

@@ -15,7 +15,7 @@ use super::peers::Peer;
 use super::roster::{Contact, Contacts, Edit, NO_SOCKET, check_addresses};
 use super::shared::Node;
 use super::stamp::Identity;
-use crate::error::CallError;
+use crate::error::{CallError, dead_voter};
 use crate::internal::steps::{Goal, Step, voters_after};
 use crate::internal::view::{Plan, View};
 use crate::status::Member;
@@ -46,6 +46,9 @@ impl Node {
             Call::Demote(id) => (*id, Goal { learners: vec![*id], ..Goal::default() }),
             Call::Remove(id) => (*id, Goal { removed: vec![*id], ..Goal::default() }),
         };
+        if goal.voters.is_empty() {
+            self.require_demotable(id)?;
+        }
         if self.plan(&goal)?.step.is_none() {
             // A deposed leader must not report a goal as reached.
             self.driver()?.catch_up(timeout).await?;
@@ -58,6 +61,13 @@ impl Node {
                 Err(error) => return Err(if has_acted { error.into_unknown() } else { error }),
             }
         }
+    }
+
+    fn require_demotable(&self, id: NodeId) -> Result<(), CallError> {
+        let state = self.state();
+        let is_connected = |id| state.peers.all.get(&id).is_some_and(|it| it.presence().is_some());
+        let dead = state.view.as_ref().and_then(|view| view.dead_voter_beside(id, is_connected));
+        dead.map_or(Ok(()), |dead| Err(CallError::Refused(dead_voter(dead))))
     }
 
     /// Returns false if the goal for this member was already reached.
