@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_membership::configuration::{Change, History, Request};
+use synod_paxos::log::MultiPaxos;
 use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, Position, Tag};
 use synod_transport::machine::{Event, Refusal, Role};
-use synod_transport::replication::{Command, Config, News};
+use synod_transport::replication::{Command, Config, News, ReplicatedLog};
 use synod_transport::store::{LogStore, LogSummary, MemLogStore, SnapshotMeta};
 use synod_transport::time::Instant;
 
@@ -70,6 +71,21 @@ fn a_transfer_that_times_out_is_busy<L: Protocol>() {
     assert_eq!(answers(&cluster), [Err(Refusal::Busy)]);
 }
 
+#[test]
+fn a_paxos_successor_that_does_not_get_the_log_in_time_takes_over_and_fetches_it() {
+    let mut cluster = led::<MultiPaxos<History>>();
+    cluster.world.starved = Some(1);
+    cluster.act(0, |host, now| host.propose(now, Tag::ZERO, &mut vec![vec![0; 2000].into()])).unwrap();
+    let last = cluster.hosts[0].store().summary().last().index;
+    cluster.act(0, |host, now| host.command(now, TAG, Command::Transfer(Some(id(1))))).unwrap();
+    run_until(&mut cluster, |it| !answers(it).is_empty());
+    assert_eq!(answers(&cluster), [Ok(News::Transferred)]);
+    assert!(cluster.hosts[1].store().summary().last().index < last);
+    cluster.world.starved = None;
+    run_until(&mut cluster, |it| it.hosts[1].machine().role() == Role::Leader);
+    assert_eq!(cluster.hosts[1].store().summary().last().index, last.next());
+}
+
 fn a_leader_resigns_to_the_next_live_voter<L: Protocol>() {
     let mut cluster = changing::<L>(Change::Demote(id(1)));
     for successor in [2, 3] {
@@ -91,13 +107,17 @@ fn a_leader_steps_down_only_for_a_snapshot_that_replaces_its_log<L: Protocol>() 
 }
 
 /// Every frame takes a millisecond.
-struct Lan;
+#[derive(Default)]
+struct Lan {
+    /// Frames of more than 1000 bytes for this node get lost.
+    starved: Option<usize>,
+}
 
 impl<L> World<L> for Lan {
     type Store = MemLogStore;
 
-    fn arrival(&mut self, now: Instant, _: usize, _: usize, _: &mut Bytes) -> Option<Instant> {
-        Some(now.plus(Duration::from_millis(1)))
+    fn arrival(&mut self, now: Instant, _: usize, to: usize, frame: &mut Bytes) -> Option<Instant> {
+        (self.starved != Some(to) || frame.len() <= 1000).then(|| now.plus(Duration::from_millis(1)))
     }
 
     fn sync(_: &mut MemLogStore) {}
@@ -108,7 +128,7 @@ fn led<L: Protocol>() -> Machines<L, Lan> {
     let ids = [1, 2, 3, 4];
     let machine = |id: u64| L::restore(Config::new(id.into()), history(id, &ids), &LogSummary::default());
     let hosts = ids.map(|id| Host::new(machine(id).unwrap(), MemLogStore::new(), LogIndex::ZERO));
-    let mut cluster = Machines::of(hosts.into(), Lan);
+    let mut cluster = Machines::of(hosts.into(), Lan::default());
     cluster.act(0, |host, now| host.command(now, Tag::ZERO, Command::Campaign)).unwrap();
     cluster.run(Duration::from_millis(500)).unwrap();
     cluster
