@@ -6,7 +6,8 @@ use std::time::Duration;
 use synod_transport::ids::{LogIndex, NodeId, Tag, Term};
 use synod_transport::machine::{Effects, Event, Fatal, Refusal, Role};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, QuorumSystem, Situation, Static};
-use synod_transport::replication::replica::{Followers, Participant, Questions, Transfer};
+use synod_transport::replication::replica::internal::Transfer;
+use synod_transport::replication::replica::{Followers, Participant, Questions};
 use synod_transport::replication::{
     Arrival, Config, ConfigError, DiskLatency, Failover, News, ReplicatedLog, RestoreError, TermLog,
 };

@@ -5,7 +5,7 @@
 use synod_transport::ids::{NodeId, Tag};
 use synod_transport::machine::{Event, Fatal, Refusal, Role};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet};
-use synod_transport::replication::replica::{Due, Transfer};
+use synod_transport::replication::replica::internal::{Due, Transfer};
 
 use crate::message::Message;
 use crate::state::{EffectsOf, Raft, State};

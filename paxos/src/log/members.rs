@@ -6,7 +6,7 @@ use synod_transport::ids::{NodeId, Position, Tag};
 use synod_transport::machine::{Event, Refusal};
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, Situation};
 use synod_transport::replication::News;
-use synod_transport::replication::replica::{Due, Transfer};
+use synod_transport::replication::replica::internal::{Due, Transfer};
 
 use super::message::Kind;
 use super::state::{ConfigurationOf, EffectsOf, MultiPaxos, State};

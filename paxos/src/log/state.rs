@@ -8,7 +8,8 @@ use synod_transport::machine::{Effects, Event, Fatal, Refusal, Role};
 use synod_transport::quorum::{
     ConfigurationHistory, NodeSet, Phase, QuorumSystem, Situation, Static, Verdict,
 };
-use synod_transport::replication::replica::{Followers, Participant, Questions, Transfer};
+use synod_transport::replication::replica::internal::Transfer;
+use synod_transport::replication::replica::{Followers, Participant, Questions};
 use synod_transport::replication::{
     Arrival, Config, ConfigError, DiskLatency, Failover, LossDetector, News, ReplicatedLog, RestoreError,
     Retransmission, TermLog,

@@ -52,12 +52,12 @@ pub struct Progress {
     window: u32,
     /// The acknowledgements since the window has changed.
     calm: u32,
-    /// An election timeout after the peer's process was last reported to have ended.
-    restarts_until: Instant,
     /// The last round of heartbeats that the peer answered.
     pub round: u64,
     /// The last round that had begun when the peer last answered anything.
     heard_in: u64,
+    /// An election timeout after the peer's process was last reported to have ended.
+    restarts_until: Instant,
     timer: Retransmission,
     /// How many bytes were repeated since the peer was last heard.
     unheard: u64,
@@ -82,9 +82,9 @@ impl Progress {
             in_flight: VecDeque::new(),
             window,
             calm: 0,
-            restarts_until: Instant::ZERO,
             round: 0,
             heard_in: 0,
+            restarts_until: Instant::ZERO,
             timer: Retransmission::default(),
             unheard: 0,
             bytes: Window::default(),

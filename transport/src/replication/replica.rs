@@ -4,7 +4,7 @@
 //! knows a role. A [`Replica`] is the log of any node, and [`Followers`] is what a leader knows about the other logs. Sections and figures are
 //! those of the Raft paper.
 //!
-//! This module is public only for `synod-raft` and `synod-paxos`, and may change in any release.
+//! This module is public only for `synod-raft` and `synod-paxos`.
 
 mod followers;
 mod handover;
@@ -15,9 +15,14 @@ mod rounds;
 mod snapshots;
 
 pub use followers::{Followers, Part};
-pub use handover::{Candidate, Due, Transfer, successor};
+pub use handover::next_leader;
 pub use log::{Merged, Replica};
 pub use members::Participant;
 pub use questions::Questions;
 pub use rounds::may_start_round;
 pub use snapshots::{Received, check_term};
+
+/// For Synod's own crates. Unlike the released names above, these may change.
+pub mod internal {
+    pub use super::handover::{Candidate, Due, Transfer, successor};
+}

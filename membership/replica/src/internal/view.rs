@@ -7,7 +7,7 @@ use synod_membership::configuration::{ChangeError, Configuration};
 use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::machine::Input;
 use synod_transport::quorum::{ConfigurationHistory, NodeSet, Situation};
-use synod_transport::replication::replica::{Candidate, successor};
+use synod_transport::replication::replica::internal::{Candidate, successor};
 use synod_transport::replication::{Command, ReplicatedLog};
 use synod_transport::time::Instant;
 

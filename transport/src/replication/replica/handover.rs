@@ -9,8 +9,9 @@ use core::time::Duration;
 
 use super::followers::Followers;
 use super::log::Replica;
+use super::members::Participant;
 use crate::ids::{LogIndex, NodeId, Tag};
-use crate::quorum::{ConfigurationHistory, NodeSet};
+use crate::quorum::{ConfigurationHistory, NodeSet, QuorumSystem, Situation};
 use crate::time::Instant;
 
 /// A voter that could take over. [`successor`] compares these fields in their order.
@@ -39,6 +40,21 @@ pub fn successor<F: Ord + Copy>(
         (it.is_live, it.fitness, !it.was_chosen, Reverse(it.preference), it.matched, rotation)
     };
     candidates.into_iter().filter(|it| it.id != leader).max_by_key(rank).map(|it| it.id)
+}
+
+/// The [`successor`] among equal candidates. Only programs of release 6 call this.
+pub fn next_leader(own: NodeId, candidates: impl IntoIterator<Item = NodeId>) -> Option<NodeId> {
+    let matched = LogIndex::ZERO;
+    let equal = |id| Candidate { is_live: true, fitness: (), was_chosen: false, preference: 0, matched, id };
+    successor(own, candidates.into_iter().map(equal))
+}
+
+impl<H: ConfigurationHistory> Participant<H> {
+    /// The [`next_leader`] among the live voters that have caught up. Only programs of release 6 call this.
+    pub fn next_leader(&self, now: &Situation) -> Option<NodeId> {
+        let ready = now.live.and(now.caught_up).and(self.history.quorum().voters());
+        next_leader(now.leader, ready.slots().filter_map(|slot| self.history.members().id(slot)))
+    }
 }
 
 impl Followers {
@@ -136,6 +152,12 @@ mod tests {
     fn voter(id: u64) -> Candidate<u8> {
         let (id, matched) = (NodeId::new(id), LogIndex::new(5));
         Candidate { is_live: true, fitness: 1, was_chosen: false, preference: 1, matched, id }
+    }
+
+    #[test]
+    fn equal_candidates_follow_each_other_in_the_order_of_their_ids() {
+        let next = |own| next_leader(NodeId::new(own), [3, 1, 2].map(NodeId::new)).map(NodeId::get);
+        assert_eq!([1, 2, 3].map(next), [Some(2), Some(3), Some(1)]);
     }
 
     #[test]
