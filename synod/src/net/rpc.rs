@@ -1,4 +1,4 @@
-//! Requests of clients, operators, joining nodes and forwarding followers. `docs/rpc.md` specifies the wire format.
+//! Requests of clients, operators, joining nodes and forwarding followers. `wire.rs` has the wire format.
 
 mod calls;
 pub(crate) mod compat;

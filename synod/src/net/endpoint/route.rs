@@ -1,4 +1,7 @@
 //! Finds out who is calling, and for which protocol. The first byte selects it, also inside TLS.
+//!
+//! `S`, `M` and `R` select a [`Channel`] of `synod-tcp`, `g` begins RPC, and `t` and `f` begin relayed RPC.
+//! `0x16` begins TLS. Any other byte gets an HTTP response that says what this port is.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -6,6 +6,11 @@
 //!
 //! An ordinary RPC connection follows these headers, and the node in the middle only copies its bytes. So
 //! every request works, and the member applies its own limits and permissions to each client.
+//! Only a peer may send `f`, whose text is empty without TLS.
+//!
+//! A member's address may also lead to another member, as with a forwarded port, or to a node that refuses
+//! the client. The client notices the former from a redirect, or from the node id that it checks before a
+//! request for one member, and then asks the node at that address for a relay.
 
 use std::io;
 use std::net::SocketAddr;

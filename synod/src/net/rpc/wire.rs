@@ -4,6 +4,19 @@
 //!  client:  "guest of synod" │ highest version u16          node:  len u32 │ greeting
 //!  then, in any order:  len u32 │ kind u8 │ id u64 │ body
 //! ```
+//!
+//! Integers are little-endian, and the greeting is CBOR. A response has the id of its request.
+//!
+//! | Kind | Sender | Body |
+//! |---|---|---|
+//! | 0 request | client | the group's id and a [`Request`], in postcard |
+//! | 1 cancel | client | none. With the id 0, it tests an idle connection, and asks for a heartbeat |
+//! | 2 response | node | a [`Response`] in postcard |
+//! | 3 report | node | a status response in CBOR |
+//! | 4 heartbeat | node | none |
+//!
+//! A node answers an unknown request with `Unsupported`. If a client's frame is longer than the greeting
+//! allows, the node closes the connection.
 
 use std::future::poll_fn;
 use std::io;

@@ -2,6 +2,7 @@
 //!
 //! An application answers many queries at once, so each running one reserves room for its reply. The others
 //! wait here. Queries have limits of their own, and so never keep a node from reading commands or cancellations.
+//! Queries also wait once all connections together have reserved `Limits::queued_bytes`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;

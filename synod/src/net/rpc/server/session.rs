@@ -27,6 +27,7 @@ use crate::net::security::Caller;
 /// After this many heartbeat intervals, a connection is closed if it is unused, or if its client takes no responses.
 const MAX_STALLED_TICKS: u32 = 80;
 /// After this many intervals, a stuck connection is closed if it holds more than its share of the bytes while the node is over its limit.
+/// The connection of a peer with TLS only loses its replies.
 const MAX_EXCESSIVE_TICKS: u32 = 2;
 /// A connection isn't read while it has this many requests in progress, or this many bytes of requests and unsent responses.
 const MAX_REQUESTS: usize = 16_384;
