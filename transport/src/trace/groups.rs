@@ -3,18 +3,34 @@
 use super::{Line, ReadError};
 
 /// Lines that belong together.
+///
+/// The lines of a step have the same `at`. Several steps can share a time, so rely on the order of the lines.
+/// Inputs and effects have the names and fields of the machine's `Input`, `Write` and `Event`, except that a
+/// message is `Receive…` or `Send…`, `Role` is `Become…`, `Accepted` is `Replicate`, and `Refused` is
+/// `Refuse`. `Commit` says that entries up to `index` are committed and durable on this node.
+///
+/// A message that must wait for a write appears as `Seal`, and later as `Send…` with the same `seal`, in the
+/// step that reports that write as `Persisted`. Writes and seals are numbered from 1 at every start.
+///
+/// The trace of an exploration counts steps in `at`, has inputs of its own, records each message as `Send` or
+/// `Lost`, and ends with `Broken`. It can't be validated against a specification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LineGroup {
     /// A step of one node. Its lines follow each other without lines of other nodes in between.
     Step {
         /// The input.
         input: Line,
-        /// The effects, in the order of the trace.
+        /// The effects, in the order of the trace: sealed messages that leave, `Become…`, `Write`, `Send…`,
+        /// `Seal`, `Commit`, and the events for callers. A message is recorded before the host splits it into
+        /// frames, or drops it because its entries have left the log, so `Receive…` may show only a part.
         effects: Vec<Line>,
-        /// `Ready`, or `Failed` if the node stopped. It contains the machine's state.
+        /// `Ready`, or `Failed` if the node stopped. It contains the machine's state. A failed step omits the
+        /// effects that weren't carried out, except for a `Write` that the store refused.
         end: Line,
     },
     /// A line outside of steps, such as the start of a node, an unreadable frame or a simulated fault.
+    /// `Failed` can also stand alone. Each operation of a simulated client has one `Invoke` and at most one
+    /// `Complete`, both at the node that was asked, which sees the `operation` as its `tag`.
     Alone(Line),
 }
 

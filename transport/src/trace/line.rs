@@ -12,6 +12,10 @@ use crate::ids::NodeId;
 use crate::time::Instant;
 
 /// A trace event that was read from a file, where it is a JSON object.
+///
+/// Its fields come in the order of this struct, and those that don't apply are omitted. To merge the files of
+/// several processes, order the lines so that each message is sent before it is received. A node reads its
+/// clock only once per round of its driver, and the `unix_nanos` of `Start` is only a rough alignment.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Line {
     /// Nanoseconds of the node's monotonic clock, or of virtual time in a simulation.
