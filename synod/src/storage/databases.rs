@@ -269,6 +269,7 @@ impl Slot {
     }
 
     /// Durably stores a state next to this scratch directory. The file is named after its checksum, so a repeated attempt takes no more space.
+    /// It contains an 8-byte little-endian length, a header of that length, and then the bytes from `freeze`.
     pub(crate) fn keep(&self, state: Frozen) -> io::Result<PathBuf> {
         let checksum = write_durably(self.create("replaced")?, state)?;
         let kept = self.path.with_extension(format!("replaced-{checksum:08x}"));

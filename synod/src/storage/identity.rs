@@ -3,6 +3,9 @@
 //! ```text
 //!  identity/node:  store u64 │ incarnation u64 │ what this kind of node adds
 //! ```
+//!
+//! The record `format-version` has the directory's version. The other records begin with a version byte,
+//! except for `node`, `outdated` and `restoring`.
 
 use std::path::{Path, PathBuf};
 
