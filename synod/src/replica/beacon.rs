@@ -2,6 +2,9 @@
 //!
 //! An empty node whose list names only itself has nobody to ask, and would create a second cluster. Only the other members know better. So they
 //! send beacons to each member that they can't reach, and an empty node listens for [`QUIET`] before it creates a cluster.
+//!
+//! If all other members are down, the node does create a second cluster. Once they return, it stops with
+//! `StartError::OtherCluster`, unless it has another `cluster_name` or their cluster has never had its list.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,6 +2,13 @@
 //!
 //! They aren't in the log: a node needs them before it has a quorum, and a configuration has no room for them. Instead, peers
 //! [tell each other](super::probe), and each stores what it knows. A member's address is where it was last known to be.
+//!
+//! Addresses match in any spelling: case, a final dot and the notation of an IP address don't matter, and
+//! `localhost` is 127.0.0.1.
+//!
+//! A node that listens on `0.0.0.0` keeps working if its listed IP address changes, as with DHCP, once its
+//! old connections have timed out after about 10 s. Its log and the cluster's status name the stale address
+//! until the operator corrects `bootstrap` and restarts the node.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

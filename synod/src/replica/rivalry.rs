@@ -15,6 +15,9 @@
 //! An old node that can't reach most of the remaining voters doesn't stop, because it may have missed the member's
 //! removal. It has no quorum either. One that reaches exactly half of them, itself included, first waits for newer
 //! members. If it had missed the removal after all, it starts again once a current member reaches it.
+//!
+//! A restored node without `bootstrap` probes the seeds of `Start::Join` and its former members instead. It
+//! does so only at its first start, and doesn't wait for silent ones.
 
 use std::sync::Arc;
 

@@ -9,6 +9,9 @@
 //! As in a [recovery](crate::storage::recovery), the log continues at the current time in microseconds.
 //!
 //! Each other group gets a snapshot without members. The node's first start recovers them, as it does the replicas of a survivor.
+//!
+//! The directory may also be one in which a stopped node has only waited. That node's databases are kept as
+//! orphans.
 
 use std::ffi::{OsStr, OsString};
 use std::io::ErrorKind;
