@@ -1,4 +1,8 @@
 //! Periodic checkpoints of a running node's commit index and progress, stored outside its log.
+//!
+//! A log that was truncated exactly at the end of a record passes all checksums, so a start treats a log that
+//! ends before the checkpoint as damaged. If only later entries are missing, only a leader that remembers the
+//! node's acknowledgements can notice. The node then stops, and never starts again.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -1,4 +1,16 @@
 //! Whose disks are full, and which writes a node refuses for that reason.
+//!
+//! `Handle::propose` bypasses this check. A leader without room for an SQL command also holds back the timers
+//! of databases, and refuses new sessions of SQL applications.
+//!
+//! To start, a new or repaired node needs room for one segment of each log, and a restored or recovered node
+//! for a snapshot of each group. Any other node restarts without a free byte, because it overwrites its small
+//! records in place, unless a record is new or changes its length.
+//!
+//! An SQLite replica that has stored an entry also opens without a free byte, if the file system can still
+//! create empty files, but other programs can't read its file until the next restart. The replica keeps up to
+//! 4 MiB of changes to sessions, locks, registers and the catalog in memory, and stalls at an SQL command or
+//! a change of its limits until there is room.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

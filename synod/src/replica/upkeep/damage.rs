@@ -2,6 +2,8 @@
 //!
 //! A replica's state in memory is intact, so a new snapshot makes a damaged snapshot or segment unnecessary. Each log of a node has two
 //! tasks for that, however many replicas write to it: [`scrub`] reads the files, and [`repair`] sleeps until a read has met damage.
+//!
+//! The scrub's rate applies once to the default group, and once more to all other groups together.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! Notices full disks, here and on other members. The cluster takes writes as long as a quorum has room.
+//!
+//! A leader with room learns of a follower's full disk within five election timeouts. A full disk has room
+//! again once the available space exceeds the limit by an eighth of the reserve.
 
 use std::time::Duration;
 

@@ -1,4 +1,11 @@
 //! Decides whether a node may continue with the groups on its disk. All functions block.
+//!
+//! A damaged shared log moves to the quarantine with the files of all replicas. If only one replica's
+//! snapshot is damaged, that snapshot is kept, and the replica's entries and database are erased once it is
+//! replaced.
+//!
+//! A node that finds its shared log to be an old copy stops, and its next start treats that log as lost. A
+//! copy that lacks only the last five election timeouts of work may go unnoticed.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;

@@ -1,4 +1,8 @@
 //! Decides when a started node is ready: once it holds its share of the groups. After that, only a stalled replica of its own makes it unready.
+//!
+//! The node doesn't wait for a group that can't be repaired: one whose application has panicked or hangs on
+//! all replicas, whose move has stalled, that has no node for a new replica, or that has no quorum and no
+//! node that is expected back within `groups.replace_after`.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
