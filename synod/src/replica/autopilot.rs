@@ -1,4 +1,6 @@
 //! Keeps the number of voters, without an operator.
+//!
+//! A node whose removal is in progress when it starts may be ready for a moment before it exits.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,8 @@
 //! Computes the [health](NodeHealth) of this node's replicas. The [upkeep](super::upkeep) and the services report the facts here, and every
 //! decision about a node reads the result, on other nodes through [`reports`](super::reports).
+//!
+//! A checkup syncs a write, also to a custom `log_store`. The node fails the checkup until it has replaced a
+//! missing or damaged log segment or snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -1,4 +1,10 @@
 //! What nodes have said about their health, and whether a stop or a change would make a group worse off.
+//!
+//! The rule protects three abilities: keeping the data, committing a change of the members, and taking
+//! writes. A voter that lacks one of the first two isn't counted on for later writes either. If a connected
+//! majority has an ability now, a majority must have it afterwards. If only a minority has it, one of those
+//! voters must stay, except for writes in the default group, which a minority can't commit anyway. While the
+//! default group commits, it must also keep a majority with room, even if one of those disks hangs.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

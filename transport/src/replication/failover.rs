@@ -2,6 +2,9 @@
 //!
 //! The report may be wrong, so it only starts a pre-vote: that fails unless a quorum has lost the leader too. All followers get the
 //! report at the same moment, and would split the vote. So each supports only a better candidate than itself, and then stands back.
+//!
+//! Followers still wait for a leader's lease to expire, because a closed connection doesn't prove that the
+//! leader has stopped serving reads.
 
 use core::cmp::Reverse;
 

@@ -15,6 +15,9 @@
 //!
 //! From the third copy on, the time for the length doubles with each copy. So a short message is repeated at about ten heartbeats in a row, and then
 //! less and less often. Unlike the timer's, this backoff ends with the next answer.
+//!
+//! The protocols don't know the length of a snapshot chunk, so a driver should hold back copies of long
+//! chunks, as `synod-node` does.
 
 use core::time::Duration;
 

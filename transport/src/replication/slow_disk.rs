@@ -8,6 +8,9 @@
 //! 2. That wait doubles with each handover, because the load of leading may be what slows the disk.
 //! 3. The node goes on timing its syncs as a follower, and reports its disk as slow until they have been fast
 //!    for as long. Whoever prefers that node as the leader must wait until then.
+//!
+//! A leader without `auto_campaign` doesn't hand over for this reason. A group that sleeps notices a
+//! recovered disk only when it wakes.
 
 use core::time::Duration;
 
