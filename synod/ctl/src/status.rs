@@ -36,7 +36,8 @@ pub(crate) struct Member {
     address: String,
     voter: bool,
     leader: bool,
-    /// How many committed entries it wasn't known to have at the last heartbeat.
+    /// How many committed entries it wasn't known to have at the last heartbeat. For a member that the leader
+    /// has never reached, that is the leader's whole log index.
     lag: u64,
     #[serde(skip)]
     status: MemberStatus,
