@@ -61,6 +61,13 @@ impl<A: App> NodeBuilder<A> {
     }
 
     /// Requires mutual TLS of peers and clients, which also allows other addresses than loopback: see `docs/security.md`.
+    ///
+    /// In a debug build, unoptimised cryptography makes handshakes slow. Add `ring = { opt-level = 1 }` under
+    /// `[profile.dev.package]` in your workspace's `Cargo.toml`.
+    ///
+    /// With a secret file, the node presents a chain for each of the first eight secrets. Clients that use
+    /// OpenSSL try only one chain: that of the secret which the node has known longest, or after a restart
+    /// that of the first line. So those clients need both CAs during a rotation.
     #[cfg(feature = "tls")]
     pub fn tls(mut self, tls: synod_tcp::Tls) -> Self {
         self.spec.options.tls = Some(tls);
@@ -81,7 +88,18 @@ impl<A: App> NodeBuilder<A> {
         self.monitoring.router()
     }
 
-    /// Changes other options.
+    /// Changes other options. The node adapts some of them to its volume and its state:
+    ///
+    /// - On a small file system, it lowers defaults as `docs/defaults.md` lists. A file system below 16 MiB
+    ///   counts as 16 MiB, and one that reports no size counts as large. The default group replaces an
+    ///   oversized segment of its log after the start, with a snapshot as after a deletion.
+    /// - A snapshot waits until the log has grown by the size of the last one, unless the disk is full or
+    ///   `groups.max_log_bytes` is reached. To free space, the node may purge entries that
+    ///   `consensus.keep_entries` would keep.
+    /// - A default group whose snapshot has at most 1 MiB takes the next one after 250,000 commands, unless
+    ///   you change `driver.snapshot_after_commands` or raise `driver.snapshot_after_bytes`.
+    /// - While the groups' shared log takes more than 5/16 of the volume, each write to a group waits for the
+    ///   snapshots that shorten that log, for at most an election timeout.
     pub fn options(mut self, change: impl FnOnce(&mut NodeOptions)) -> Self {
         let before = self.spec.options.address;
         change(&mut self.spec.options);
@@ -153,6 +171,10 @@ impl<A: App> NodeBuilder<A> {
 
     /// Also runs the failure detector, on the same port: see [`Node::gossip`]. Use it on all nodes. `metadata` is what the others see of this
     /// one, at most 512 bytes.
+    ///
+    /// The detector retries dead members forever, so that it notices a healed partition. The pause doubles up
+    /// to 8 periods, ±50 %, and two members ping a lost seed every 0.75 periods. A node sends its goodbye to
+    /// all members. In a group of up to 128, it also sends new metadata to all, at most twice per period.
     #[cfg(feature = "membership")]
     pub fn gossip(mut self, metadata: impl Into<bytes::Bytes>) -> Self {
         self.spec.extras.gossip = Some(metadata.into());

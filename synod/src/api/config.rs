@@ -28,6 +28,7 @@ pub use self::settings::Config;
 
 impl Config {
     /// Reads a TOML file, and then the environment, which overrides it. Relative paths in the file are relative to its directory.
+    /// The file is UTF-8, or UTF-16 with a byte order mark, and has at most 1 MiB.
     ///
     /// # Errors
     /// If the file can't be read, a key is unknown, a value is invalid, or settings contradict each other.
