@@ -44,6 +44,10 @@ impl Remote {
     }
 
     /// Like [`connect`](Self::connect), with mutual TLS. The role in the certificate decides what this client may do: see `docs/security.md`.
+    ///
+    /// If all nodes that the client knows have refused its credentials, a call fails at once instead of
+    /// waiting for its timeout. With a default role, the client accepts a node whose certificate has a valid
+    /// chain, the usage `serverAuth` or no extended key usage at all, and either no role or the role `peer`.
     #[cfg(feature = "tls")]
     pub fn connect_tls(tls: synod_tcp::Tls, nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let security = crate::net::security::Security { tls: Some(tls), ..Default::default() };
