@@ -18,6 +18,7 @@
 //! ```
 //!
 //! With `#[tokio::test(start_paused = true)]`, elections and leases take no real time.
+//! The nodes' wall clock starts on 2025-01-01 and follows tokio's time.
 
 mod cluster;
 

@@ -9,6 +9,25 @@
 //!   the drain. Removing a node that is down is refused if a group needs it for a quorum or for its last good copy. [`Groups::nodes`] has the ids.
 //! - **Backups** from [`Admin::backup`](crate::Admin::backup) include all groups, and [`NodeBuilder::restore`](crate::NodeBuilder::restore) restores them.
 //! - **The shared log** preallocates a segment of up to 64 MiB, besides that of the default group.
+//! - **A move** adds a learner on the new node, promotes it once it has caught up, and removes the old
+//!   replica. [`GroupOptions::max_moves`] counts neither groups without a quorum nor moves that have made no
+//!   progress for 30 election timeouts. A node can be removed only if a moving group can do without it in
+//!   both its current and its next voters.
+//! - **Leaders** are evened out only among nodes of the same [priority](crate::NodeOptions::leader_priority).
+//!   A learner of the default group can lead the groups in which its replica votes.
+//! - **Threads:** [`Node::stop`](crate::Node::stop) waits for groups that hang. A comparison of states
+//!   briefly takes a thread beyond [`GroupOptions::threads`].
+//! - **Scale:** each node holds the whole catalog and connects to all others, and one leader plans all moves.
+//!
+//! # Fenced commands
+//!
+//! Once a group has executed a fenced command under one grant of a lock, it executes none under an earlier
+//! grant, as `synod/spec` specifies in TLA+. Holders of a shared lock have the same grant. Each fenced
+//! command costs a linearizable read of the default group. A retry of an executed command gets the original
+//! reply, even if the lock is lost by then.
+//!
+//! After the cluster is restored or recovered, groups refuse every grant of the lost cluster. That includes a
+//! new holder who joins a shared lock from back then, because that holder gets the old grant.
 
 pub use crate::base::error::groups::GroupError;
 pub use crate::base::message::catalog::GroupSpec;

@@ -103,6 +103,10 @@ impl<V: Service + Send + 'static> Node<V> {
     /// linearizable read within a second. It must also have started its replicas of the [groups](crate::groups). A node with a new disk waits
     /// until all groups that can be repaired have their replicas again.
     ///
+    /// A node with a stalled replica isn't ready. Outside the default group, a stall counts only while the
+    /// group has a voter on a node without any stalled replica, and not while a wrong state is being rebuilt.
+    /// So those groups never take all nodes out of a load balancer.
+    ///
     /// # Errors
     /// The reason why it isn't ready, for an operator.
     pub async fn check_ready(&self) -> Result<(), String> {
@@ -147,7 +151,7 @@ impl<V: Service + Send + 'static> Node<V> {
         self.running.group.changes.relocate(NodeId::new(id), store, address).await
     }
 
-    /// Promotes a learner, once it has caught up.
+    /// Promotes a learner, once it has caught up. A stalled learner can be promoted too.
     ///
     /// # Errors
     /// [`OperationError`]. The error is temporary while the learner is still catching up.
@@ -205,6 +209,10 @@ impl<V: Service + Send + 'static> Node<V> {
 
     /// Finishes releasing the locks that were dropped. Then refuses new requests, answers the open ones for up to five seconds, hands over the leadership of every group that this node leads,
     /// and stops. The data directory and the port are free afterwards.
+    ///
+    /// Locks that weren't dropped expire. The clients from [`client`](Self::client) and
+    /// [`locks`](Self::locks) stop working with their node, while those of a [`Remote`](crate::Remote)
+    /// continue on another one.
     pub async fn stop(&self) {
         self.running.stop().await;
     }

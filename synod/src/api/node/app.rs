@@ -32,6 +32,18 @@ impl<A: App> Node<Replica<A>> {
     /// let node = Node::builder("data/1", Queue::default()).listen("127.0.0.1:7001").start(Start::Bootstrap).await?;
     /// # Ok(()) }
     /// ```
+    ///
+    /// # Applications that use time
+    ///
+    /// With [`App::USES_TIME`], each batch of commands begins with a *stamp*, a log entry of 25 bytes with
+    /// the leader's time. If the time in the log is ahead of the leader's clock, it stands still until that
+    /// clock has caught up, or runs 0.1% slower while timers are pending. One wrong clock can put the time
+    /// far ahead if an earlier release leads, or in a group's first stamp, if the leader has started with
+    /// that clock and has reached only one other voter.
+    ///
+    /// Timers need no polling: an idle group sleeps until its next timer is due, except for a stamp every ten
+    /// minutes while one is pending. A leader that stops or hands over records the elapsed time first. A
+    /// delay is limited to 584 years.
     pub fn builder(storage: impl Into<Storage>, app: A) -> NodeBuilder<A> {
         NodeBuilder::new(storage.into(), app)
     }
@@ -160,6 +172,17 @@ impl<A: App> Node<Replica<A>> {
     }
 
     /// Whether this node's state was found to differ from that of a leader; see [`NodeOptions::compare_every`](crate::NodeOptions::compare_every).
+    ///
+    /// A replica that a majority outvotes is rebuilt from the leader's state, and a restart doesn't spare it.
+    /// Once `damaged` holds 16 incidents, the wrong state is kept only if no incident has a state of that
+    /// replica. `docs/applications.md` lists the differences that are only reported. In detail:
+    ///
+    /// - A replica is rebuilt only once for being outvoted, even across restarts. With SQLite, that counts
+    ///   for each table, and damage that SQLite detects is repaired every time.
+    /// - A leader that is outvoted a second time hands over to a replica of the majority, because backups and
+    ///   new replicas copy the leader's state.
+    /// - Replicas that have installed another's snapshot count as one witness with it, until a comparison has
+    ///   found all voters equal.
     ///
     /// # Errors
     /// See [`ReadError`].
