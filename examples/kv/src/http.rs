@@ -13,7 +13,23 @@
 //! Requests for a key accept `If-Match` and `If-None-Match` as in RFC 9110. A write and its condition are atomic.
 //!
 //! Errors have the form `{"error":"CODE","message":"…"}`; [`Problem`] lists the codes, except for 403 `forbidden`. Only after 504
-//! `unknown` is it unclear whether a write took effect.
+//! `unknown` is it unclear whether a write took effect, unless the write has a session.
+//!
+//! # Sessions
+//!
+//! `POST /session` opens a session and returns its id, such as `{"client":9}`. With TLS, that needs the role
+//! `peer`. A write with that id in `X-Client-Id` needs a higher `X-Request-Id` than the session's previous
+//! write, and a retry with the same one takes effect only once. Both headers must be numbers, or the write
+//! gets 400. `X-Request-Id` alone is ignored, so a proxy may add it.
+//!
+//! After 409 `superseded`, the outcome is unknown, because the session has already run a later request. After
+//! 410 `session-expired`, open a new session. The outcome is then unknown only if the write was a retry.
+//!
+//! # Access
+//!
+//! The TLS modes `allow` and `prefer` also accept plaintext, with full access. Against DNS rebinding, a
+//! plaintext request with the headers of a browser must have a `Host` that is an IP address, `localhost`, or
+//! a configured name. `--http-host` adds a name, also to the certificate that is derived from a secret.
 
 mod access;
 mod conditions;

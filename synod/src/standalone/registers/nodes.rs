@@ -57,6 +57,7 @@ impl Registers {
     }
 
     /// Removes the node `old` and [adds](Self::add_node) the node `new`, in one change.
+    /// That copies every register, which can take several times as long as writing them did.
     ///
     /// # Errors
     /// See [`NodesError`]. It is safe to repeat the call.
