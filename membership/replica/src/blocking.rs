@@ -26,6 +26,8 @@ use runtime::{Slot, Threads, block_for, block_on, drive};
 /// can be in one cluster. Threads share it by reference, and it ends soon after it is dropped.
 ///
 /// It runs two threads, and up to three more for each peer.
+///
+/// A service that stalls ends the node. One that hangs stops the heartbeats, so the others elect a leader.
 pub struct Replica<V> {
     node: Owner,
     slot: Arc<Slot<V>>,

@@ -35,6 +35,10 @@ use runtime::{Tokio, drive, read};
 ///
 /// Every call works on every member. It waits for a leader, and retries while that is safe, until
 /// [`Options::timeout`]. A [`CallError`] says whether the call may have taken effect.
+///
+/// `transfer`, `demote`, `remove` and `stop` move the leadership without an election timeout, and every write
+/// in flight gets its reply. A leader whose service is stalled hands over to a voter whose service isn't. If
+/// the service hangs instead, the handover comes after 30 s, and needs a voter that has applied more.
 pub struct Replica<V> {
     node: Arc<Owner>,
     /// Set once the node is a member.
@@ -48,6 +52,19 @@ impl<V: Service + Send + 'static> Replica<V> {
     /// request to [`receive`](Self::receive) there, and returns the response. The replica applies timeouts.
     /// Return [`io::ErrorKind::ConnectionRefused`] only if the request has certainly not arrived: a forwarded
     /// command is then sent again.
+    ///
+    /// A request may take two election timeouts, plus the time for the bytes in flight at 0.5 Mbit/s. For
+    /// each peer and traffic class, one request with frames is in flight, or up to 16 if they take 4 ms or
+    /// more.
+    ///
+    /// A protocol of your own must be generic over its `ConfigurationHistory`, with a hard state of up to 27
+    /// bytes.
+    ///
+    /// A missing or old state is rebuilt from the snapshot and the log. The stored members override an edited
+    /// list of founders. A node whose stores are all empty never votes as the member that it was. A node with
+    /// the stores of another cluster, of a removed member or of a member at another address runs, but the
+    /// members refuse its messages. A node that lacks entries which the leader knows it to have acknowledged
+    /// fails, and refuses to open from then on.
     ///
     /// # Errors
     /// An [`OpenError`], above all if the stores don't belong together.
@@ -81,6 +98,10 @@ impl<V: Service + Send + 'static> Replica<V> {
     /// forwarded command is answered only after further requests have replicated it.
     ///
     /// Whoever can call this controls the cluster, so your server must authenticate its peers.
+    ///
+    /// A request has at most 1 MiB. A leader recognises repeats of the last 65,536 forwarded calls, and
+    /// refuses calls from before its restart. Up to 16 MiB of frames are queued for each incoming traffic
+    /// class, and as much for each peer and outgoing class. The protocol repeats what is dropped.
     pub async fn receive(&self, request: Bytes) -> Bytes {
         self.node.receive(request).await
     }

@@ -29,6 +29,12 @@ pub enum Start {
     /// members is in progress, and give each the same list of all members' ids and addresses. If the stores
     /// contain no configuration, as with `Static`, all of these members vote, and a quorum is a majority. If
     /// the cluster had other quorums, all its logs must be equal when it stops.
+    ///
+    /// First stop the writes, let all nodes catch up, and back up their stores: the earlier program can't
+    /// open them afterwards. The snapshot store must be durable from then on.
+    ///
+    /// The earlier program hasn't stored its identity. So no node notices a snapshot from another cluster of
+    /// that program, or a wrong list if the stores contain no configuration.
     Adopt(Vec<(NodeId, String)>),
 }
 
@@ -37,6 +43,8 @@ pub enum Start {
 #[non_exhaustive]
 pub struct Options {
     /// Where the others reach this node: 1 to 255 bytes that your network understands, such as a URL.
+    ///
+    /// All addresses of a cluster, plus 64 bytes for each member, may take 4000 bytes.
     pub address: String,
     /// How this node becomes a member.
     pub start: Start,

@@ -57,6 +57,8 @@ pub trait BlockingLog: Send + 'static {
     }
 
     /// Returns a check that the database's files still exist. It isn't called after the log is dropped.
+    ///
+    /// The node ends if the check finds that files are missing.
     fn file_probe(&self) -> Option<FileProbe> {
         None
     }
