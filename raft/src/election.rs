@@ -1,4 +1,7 @@
 //! Leader election: sections 5.2 and 5.4.1, pre-vote (thesis 9.6) and check-quorum (thesis 6.2).
+//!
+//! A pre-vote that arrives very late can count for a later attempt, and cause one needless election. Telling
+//! the attempts apart would need a write for each, or a message that earlier releases reject.
 
 use synod_transport::ids::{NodeId, Position, Term};
 use synod_transport::log::Runs;

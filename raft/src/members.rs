@@ -3,6 +3,9 @@
 //! A configuration is a log entry, and applies as soon as a node has appended it. Which changes are safe is up to the
 //! [`ConfigurationHistory`]. The rules here are about the leader: it makes one change after another, leaves joint configurations
 //! itself, and hands over if it isn't part of the next one, or has no vote in the current one.
+//!
+//! A node that wins an election before it knows that its demotion is committed hands over to a voter, or
+//! steps down after an election timeout.
 
 use synod_transport::ids::{NodeId, Tag};
 use synod_transport::machine::{Event, Refusal};

@@ -17,6 +17,9 @@
 //! A follower's request leaves after the read began, and has the follower's term. So it proves as much as the
 //! answer to a heartbeat, and if the two nodes form a quorum, the leader needs no round. `AnswersAtOnce` in
 //! `paxos/spec/LogMembers.tla` specifies that.
+//!
+//! Up to eight rounds overlap. No message contains the settings of leases, because earlier releases would
+//! reject a longer one, so nodes can't check that theirs are equal.
 
 use core::time::Duration;
 

@@ -1,4 +1,7 @@
 //! Log replication: sections 5.3 and 5.4.2.
+//!
+//! Followers learn the commit index with the next append or heartbeat, which saves two messages per command.
+//! A message contains entries from at most three terms, so a longer history takes several messages.
 
 use std::mem;
 

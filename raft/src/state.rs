@@ -36,6 +36,21 @@ pub(crate) type EffectsOf<H> = Effects<MessageOf<H>, NewsOf<H>>;
 ///   [`commit`](Raft::commit), [`log`](Raft::log) and [`check_invariants`](Raft::check_invariants).
 ///
 /// `H` provides the members and the quorum rule.
+///
+/// A node sends a vote or an acknowledgement only once the write behind it is durable. A candidate counts its
+/// own vote, and a leader its own log, by the same rule. A step takes O(members), plus O(log terms) for each
+/// message, however many entries the log has.
+///
+/// # Reads
+/// With leases, a driver of your own must read the time after a request has arrived.
+///
+/// A restarted follower stores a counter before its first read, unless its term or vote has changed. So with
+/// a full disk it can't read, unless you call `ReplicatedLog::trust_seed`.
+///
+/// # Membership changes
+/// If a change replaces the leader, the former leader answers `News::Changed` once its successor has
+/// completed the change. It answers `Refusal::Unknown` if it steps down before the change is committed, or
+/// hasn't seen the end after four to six election timeouts. The change may then still take effect.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Raft<H = Static> {
     pub(crate) config: Config,
@@ -132,6 +147,18 @@ pub(crate) struct Asked {
 
 impl<H: ConfigurationHistory> Raft<H> {
     /// Creates a node from its settings and the contents of its store.
+    ///
+    /// To restart a node, pass the summary of the reopened log and the same founders as at the first start,
+    /// and give the driver the same snapshot store. An edited list of founders goes unnoticed with `Static`,
+    /// and otherwise until the log is first purged (with `with_snapshot`, until the first snapshot).
+    ///
+    /// With a `History`, a purged log may no longer contain the members. The node then doesn't campaign until
+    /// the driver has reported the latest snapshot with `Host::snapshot_stored`, as Synod's drivers do.
+    /// `log.summary().with_snapshot(snapshots.newest()?.as_ref())` avoids that wait.
+    ///
+    /// A new learner with `History::joining` may start with an empty log and a copy of another node's
+    /// snapshot. It ignores elections until a leader has reached it. A voter that has lost its log needs a
+    /// new id. It is refused only if its snapshot gives it a vote, or if the leader remembers its progress.
     ///
     /// # Errors
     /// When the settings are invalid, or the store contains something that this crate did not write.

@@ -27,6 +27,15 @@ pub(super) type EffectsOf<H> =
     Effects<Message<ConfigurationOf<H>>, News<ConfigurationOf<H>, <H as ConfigurationHistory>::Refusal>>;
 
 /// A node of a cluster that replicates a log. `H` provides the members and the quorum rule.
+///
+/// To prefer some nodes as leaders, give the others an `election_delay`. To follow your own failure detector,
+/// set `Config::auto_campaign` to false on all nodes, and send `Command::Campaign` to the one that should
+/// lead. That command has no answer, and a failed election isn't retried, so repeat it while the status shows
+/// no leader. This also works for Raft, but not with `synod::Node`.
+///
+/// Any choice is safe, but progress needs a node that reaches a quorum. Nodes refuse an election within an
+/// election timeout of hearing from a leader. So shorten that timeout if your detector is faster, and replace
+/// a working leader with `Command::Transfer`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct MultiPaxos<H = Static> {
     pub(super) config: Config,
@@ -153,6 +162,12 @@ pub(super) struct ReadRound {
 
 impl<H: ConfigurationHistory> MultiPaxos<H> {
     /// Creates a node from its settings and the contents of its store.
+    ///
+    /// A node restarts as `Raft::new` of `synod-raft` describes. If only its snapshot contains the members,
+    /// it neither campaigns nor confirms reads until the driver has reported that snapshot.
+    ///
+    /// Any node answers linearizable reads. One that still has the ballot of its start stores a counter
+    /// before its first read, unless you call `ReplicatedLog::trust_seed`.
     ///
     /// # Errors
     /// When the settings are invalid, or the store contains something that this crate did not write.
