@@ -189,7 +189,8 @@ impl Members {
     ///
     /// A write beats those that its instance has seen. If two instances create the key without knowing of each other's write, after a start or
     /// in a partition, the later write wins if its instance still runs when they meet. Of two concurrent updates of a key that both
-    /// knew, the one with the higher version wins. The README of `synod-membership` lists the limits.
+    /// knew, the one with the higher version wins. The module `gossip` of `synod-membership` lists the
+    /// exceptions.
     ///
     /// # Errors
     /// When the key is longer than 64 bytes or the value than 512, when there are already 256 keys, or this instance has stopped.

@@ -15,17 +15,31 @@ use crate::error::JoinError;
 #[non_exhaustive]
 pub struct MemberOptions {
     /// The id of this instance. No other running instance may have it.
+    ///
+    /// If two have it, the older one gets `Event::Replaced` after some periods, and stops.
     pub id: u64,
     /// The address to listen on, with UDP and TCP, such as `0.0.0.0:7000`. With keys, a name that this host maps to
     /// loopback, as Debian does with its own name, stands for all addresses. `localhost` and IP addresses mean what they say.
+    ///
+    /// Datagrams have at most 1376 bytes. TCP is for the long messages of older members.
     pub listen: String,
-    /// Addresses of some other instances. Names are looked up again from time to time.
+    /// Addresses of some other instances. Names are looked up again every 10 s, and up to eight addresses
+    /// of a name are used at a time.
+    ///
+    /// If the only seed restarts, the others find it within a second, or within 10 s if they hadn't noticed
+    /// that it was gone.
     pub seeds: Vec<String>,
     /// The address that others use, if it isn't the one that this instance listens on, such as behind NAT.
+    ///
+    /// By default, an instance that listens on `0.0.0.0` announces the address from which it reaches its
+    /// seeds or the other members.
     pub advertise: Option<SocketAddr>,
     /// The name of the group. Instances with different names stay apart, and report a [`Mismatch`](crate::Mismatch).
     pub cluster: String,
     /// Secret keys that all instances share. Needed if any of them is on another host.
+    ///
+    /// Instances with different keys get an `Event::Mismatch`, and log the other's address and the cause.
+    /// Both keep running, because a message with the wrong key proves nothing.
     pub keys: Option<Keys>,
     /// Whether instances on other hosts are allowed without keys.
     pub unauthenticated: Unauthenticated,

@@ -6,6 +6,9 @@
 //!
 //! That is right only if the node has all live keys up to the floor. So it raises the floor only over tombstones that it has had for many
 //! periods, or to the floor of a node with the same live values.
+//!
+//! Keeping tombstones for absent members would block new keys after every crash, because a crash looks like a
+//! partition.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

@@ -10,6 +10,13 @@
 //!   node repeats its own write with a higher version.
 //! - If a value would replace this node's write although it is older, the node repeats the write too. The module `past` decides that.
 //!   The writer may have ended, so other nodes that have the write defend it in the same way.
+//!
+//! Concurrent writes can beat each other in a cycle, so nodes other than the writer raise a version only once
+//! against each write.
+//!
+//! A process that has never met another member refuses to delete more than 1024 keys that it doesn't know.
+//! Beyond 1280 keys, it forgets the oldest keys that it has both set and deleted, so the group's values of
+//! those stay. Refusing those too would stop a single instance for ever.
 
 use core::time::Duration;
 
