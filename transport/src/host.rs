@@ -13,6 +13,10 @@
 //! adds their payloads to writes and outgoing messages. It also holds each sealed message until the store's receipt opens
 //! it. The tokio node, the simulator and the benchmarks all use it. They differ only in where time, frames and disks come
 //! from.
+//!
+//! The host delivers a node's messages to itself, so a protocol needs no special case for its own node. An
+//! entry is applied only once it is durable on this node, or a restart could find the service ahead of its
+//! log.
 
 mod cells;
 mod error;

@@ -150,6 +150,8 @@ impl<V: Service + Send + 'static> Node<V> {
 
     /// Ends the node's thread after its current round, and drops the network, the stores and the service.
     ///
+    /// A `WalStore` has its own thread. To open its directory again in this process, join that thread too.
+    ///
     /// # Errors
     /// If the node had failed.
     pub fn stop(mut self) -> Result<(), NodeError> {
@@ -198,6 +200,8 @@ where
 {
     /// Keeps snapshots of the service in this store, so that the log can be purged. The node restores the latest one when it starts, and
     /// exchanges snapshots with its peers. Give a store to all nodes or to none. Without one, the log grows forever.
+    ///
+    /// If a snapshot can't be taken, the node keeps its log and sets `Status::snapshot_error`.
     pub fn snapshots(self, store: impl SnapshotStore + Send + 'static) -> Self {
         Self { snapshots: Some(Box::new(store)), ..self }
     }

@@ -37,6 +37,9 @@ use sender::Sender;
 /// and [`errors`](Self::errors) returns them.
 ///
 /// It runs one thread, and up to six more for each peer. Dropping it [closes](Self::close) it.
+///
+/// It carries frames of up to 4 MiB, and replaces broken or silent connections. It drops frames for a peer
+/// that is down or too slow, and the protocol repeats them.
 pub struct PlaintextTcp {
     link: Arc<Link>,
     outgoing: BTreeMap<(NodeId, Class), Arc<Queue<Frame>>>,

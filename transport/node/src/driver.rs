@@ -171,6 +171,9 @@ where
 
     /// Keeps snapshots of the service in this store. When the node starts, it restores the service from the latest one, and then
     /// applies only later entries. It also exchanges snapshots with other nodes. Without a store, it does neither.
+    ///
+    /// A snapshot is taken whenever the log has grown enough. The protocol purges its log once the new
+    /// snapshot has been read back from the store.
     #[must_use]
     pub fn with_snapshots(mut self, store: impl SnapshotStore + Send + 'static) -> Self {
         self.snapshots = Transfers::new(Some(Box::new(store)));

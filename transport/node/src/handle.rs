@@ -170,6 +170,9 @@ impl<V> Handle<V> {
     /// If you drop the future before the driver has taken the command, the command is withdrawn. After that it may still
     /// take effect, and only the reply is lost.
     ///
+    /// If this node loses its leadership, callers of uncommitted commands get [`ProposeError::Unknown`] at
+    /// once. The others get their replies, unless the node stops, or applies none of their commands for 2 s.
+    ///
     /// # Errors
     /// See [`ProposeError`]. Except for [`ProposeError::Unknown`], an error means that nothing happened.
     pub async fn propose(&self, command: Bytes) -> Result<Bytes, ProposeError> {

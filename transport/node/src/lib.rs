@@ -4,6 +4,22 @@
 //!
 //! Implement [`Service`] and call [`start`]. Callers use the [`Handle`]: [`Handle::propose`] writes and [`Handle::read`]
 //! reads. The [`Driver`] runs the node. A service that awaits a database implements [`AsyncService`].
+//!
+//! The node stops when you call [`Handle::stop`] or drop the last handle. It uses tokio's clock, so tests can
+//! pause time.
+//!
+//! # Failures
+//!
+//! After `StoreError::Stalled` from the service, the node keeps storing its log and voting, sets
+//! `Status::stalled`, refuses reads and proposals, and retries. A stalled leader transfers the leadership if
+//! its protocol implements `Machine::resignation`, as Raft and Multi-Paxos do. Any [`NodeError`] is final:
+//! the node answers all callers, sets `Status::failed` and stops.
+//!
+//! Before the protocol's first step, [`Driver::run`] refuses a log that is lost or ends before the state, and
+//! a purged log without the snapshot that covers it. Raft and Multi-Paxos also stop if the snapshot has a
+//! later term than they do. Start such a node with its own stores, or replace it by a new member with empty
+//! ones. Only a new learner may have a snapshot and no log. An older copy of the log can pass these checks,
+//! because a crash during a snapshot transfer leaves the same stores.
 
 mod async_service;
 mod background;

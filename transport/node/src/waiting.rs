@@ -1,4 +1,6 @@
 //! Callers that wait for an answer: proposals until their entry is applied, reads until they are confirmed.
+//!
+//! The driver sends the replies itself, because waking many callers from the service's thread is slower.
 
 use core::time::Duration;
 use std::collections::VecDeque;

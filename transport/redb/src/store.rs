@@ -20,6 +20,13 @@ pub type SyncWork = Box<dyn FnOnce() + Send>;
 
 /// A [`LogStore`] and [`CellStore`] in one redb database. `submit` only copies into memory. A thread provided by the caller
 /// writes, and the batches that arrive meanwhile form the next transaction.
+///
+/// On a full disk, the store waits, can still be read, and continues by itself. After any other failed write
+/// or sync, it returns [`StoreError::Fatal`] and issues no more receipts, until you open it again.
+///
+/// Reading a cell or an entry takes O(log n). A purge removes its entries in steps of 1024, between group
+/// commits. The store's memory is `cache_bytes`, `window_bytes`, the last batch, and a few bytes for each
+/// term in the log.
 #[derive(Debug)]
 pub struct RedbStore {
     database: Arc<Database>,

@@ -66,6 +66,8 @@ pub trait App: State {
     /// together, for example with `CowMap::get_many`, instead of letting each command wait for memory.
     ///
     /// It must change nothing, because each replica calls it with other commands, or not at all. Some of them may not be executed.
+    ///
+    /// It pays only if comparing keys is cheap, as with integers.
     #[allow(clippy::type_complexity, reason = "an alias would hide the signature")]
     const PREFETCH: Option<fn(&Self, &[Self::Command])> = None;
 

@@ -39,6 +39,12 @@ const REPLIES_PER_BUFFER: usize = 64;
 const REPLY_BYTES: usize = 32;
 
 /// One node's copy of an [`App`]. It makes sure that each command of a [`Client`](crate::Client) takes effect exactly once.
+///
+/// A restore streams, with a buffer of 512 KiB plus the longest string. It holds the whole snapshot in memory
+/// only if `App::VERSION` differs, if it has to check that changed types lose nothing, or if a type borrows
+/// from its input, as `Uuid` does in postcard.
+///
+/// If you wrap a replica in a `Service` of your own, forward `Service::timing`.
 #[derive(Debug)]
 pub struct Replica<A> {
     executor: Executor<A>,

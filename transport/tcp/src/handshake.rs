@@ -1,4 +1,29 @@
 //! The handshake. The dialling node says who it is and whom it wants to reach. The other side accepts or says why not.
+//!
+//! All numbers are little-endian.
+//!
+//! ```text
+//!  hello, 86 bytes                                    answer, 12 bytes
+//!   0  magic "SYNODTCP"       8                        0  magic "SYNODTCP"   8
+//!   8  version = 3            2                        8  version = 3        2
+//!  10  class 0, 1, 2          1                       10  0 = accepted, or the reason:   1
+//!  11  zero                   1                           1 version, 2 damaged, 3 cluster, 4 receiver,
+//!  12  largest frame          4                           5 sender, 6 incarnation, 7 class, 8 largest frame,
+//!  16  cluster               16                           9 address, 10 too many peers, 11 store,
+//!  32  sender                 8                           12 plaintext, 13 role, 14 TLS, 15 copy
+//!  40  receiver               8                       11  zero               1
+//!  48  sender's incarnation   8                      frame
+//!  56  sender's store id      8                        0  length n           4   checked before allocating
+//!  64  sender's IP address   16                        4  CRC-32C of length and payload   4
+//!  80  sender's port          2                        8  payload            n
+//!  82  CRC-32C of the above   4
+//! ```
+//!
+//! A wrong magic gets no answer, unless it starts a TLS handshake. The IP address is in network byte order,
+//! IPv4 as `::ffff:127.0.0.1`. If it is unspecified, the receiver uses the connection's source. Frames have a
+//! checksum because TCP's own misses about one in 65,000 damaged packets.
+//!
+//! The module `inquiry` has the classes 255 (claim) and 254 (probe), and `liveness` the pings.
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};

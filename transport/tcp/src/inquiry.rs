@@ -1,5 +1,7 @@
 //! Short connections that carry no frames. They begin with a hello whose class doesn't exist, so a node that doesn't know them refuses
 //! them, and changes nothing. After the answer come records: four numbers of 8 bytes, and their CRC-32C.
+//!
+//! The sender takes such a refusal for consent.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 

@@ -14,6 +14,9 @@
 //!
 //! The receiver judges by its own `silence_timeout`, so the node with the longer timeout decides. A working connection is replaced only if TCP
 //! delivers nothing for that whole time. The number of pings and acknowledgements doesn't grow with the number of frames or groups.
+//!
+//! A ping is the 8 bytes `\0\0\0\0PING` between frames, and its answer is the byte `p`. From the first ping
+//! on, the receiver also sends `r` while it reads, at most three times in each `silence_timeout`.
 
 use std::net::SocketAddr;
 use std::pin::Pin;

@@ -36,6 +36,13 @@ const QUESTIONS: usize = 256;
 /// - Observe: [`stats`](Self::stats), [`last_error`](Self::last_error), [`is_connected`](Self::is_connected),
 ///   [`wait_for`](Self::wait_for)
 /// - End: [`shutdown`](Self::shutdown), or drop it. Both free the port at once.
+///
+/// A full Data or Bulk queue returns `SendError::Full`, and a full Control queue drops its oldest frame.
+/// Queued frames wait for the next connection. A connection also holds one batch (1024 frames, or 1 MiB and
+/// one frame), which is lost if it breaks. Failed connections are logged with `tracing`, counted and retried.
+///
+/// The receiver has no task or queue: without `poll_recv`, the kernel's buffers fill up, and then the
+/// sender's queue.
 pub struct TcpTransport {
     options: Arc<TcpOptions>,
     admission: Arc<Admission<Incoming, Outgoing>>,

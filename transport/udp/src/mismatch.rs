@@ -3,6 +3,9 @@
 //! The receiver of a datagram with a wrong tag answers with a notice. Anybody can send such a datagram in another host's name, so a notice is
 //! shorter than every datagram that causes one, there are few per second, and none is answered. A notice can't be authenticated either. It
 //! repeats the rejected tag, which only somebody who has seen the datagram knows, and it changes nothing but a report.
+//!
+//! A notice is `0xD2`, one byte that says whether its sender has keys, and the rejected tag. A node sends at
+//! most 16 per second, and believes one only if the tag is of one of its last 256 datagrams.
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -1,4 +1,22 @@
 //! A small frame as a single datagram.
+//!
+//! All numbers are little-endian. The right side is for the module `stream`.
+//!
+//! ```text
+//!  datagram                                      TCP connection
+//!   0  0xD1          1   magic and version       ◀─ random challenge        16
+//!   1  class 0, 1, 2 1                           ─▶ 0xD1, class, sender     10   as in a datagram
+//!   2  sender        8                              sender's port            2
+//!  10  frame         n                              length n                 4
+//!      tag          16                              tag                     16   checked before allocating
+//!                                                   frame                    n
+//!                                                   tag                     16
+//!                                                ◀─ 1 = received             1
+//! ```
+//!
+//! A tag is the first half of an HMAC-SHA-256 of a label (`datagram`, `header` or `frame`), the cluster's id
+//! (16 bytes), on TCP the challenge, and the bytes before the tag, except for the header's tag. Without keys,
+//! the key is 64 zero bytes, so the tag is only a checksum.
 
 use synod_transport::ids::{ClusterId, NodeId};
 use synod_transport::net::{Class, Frame};

@@ -39,6 +39,13 @@ const READS_PER_POLL: usize = 1024;
 /// - Send and receive: the traits [`Transport`] and [`Inbound`]
 /// - Observe: [`stats`](Self::stats), [`mismatches`](Self::mismatches)
 /// - End: [`shutdown`](Self::shutdown), or drop it. Both free the port at once.
+///
+/// Small frames go directly to and from the socket, so the kernel drops them if nobody calls `poll_recv`.
+/// Large frames queue per peer and class, and delay neither datagrams nor other classes. If one is lost,
+/// those queued behind it are dropped too, because the peer is probably gone.
+///
+/// `try_send` returns `SendError::Full` if the kernel's buffer or the queue is full. Other problems don't
+/// stop the transport, and [`stats`](Self::stats) counts them by reason.
 pub struct UdpTransport {
     shared: Arc<Shared>,
     /// `None` after the shutdown.

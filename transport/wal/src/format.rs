@@ -61,6 +61,16 @@
 //!
 //! Only one group is written at a time. So a damaged record can only be *torn* if nothing behind it says that it was
 //! synced. The module `recover` has the exact rule.
+//!
+//! # Other files in the directory
+//!
+//! A store removes or replaces only its own files, which it recognises by their names and magic numbers. If a
+//! foreign file, a directory or a symbolic link is in the way, the write fails and names it. The directory
+//! itself can be a link. A relative path is resolved once, when the store opens. New files get the mode 0600
+//! and new directories 0700; on Windows, their parent's ACL.
+//!
+//! On ext4 and XFS, `WalStore`, `SharedLog` and `FileSnapshotStore` shorten a file step by step after
+//! deleting it. Another program that still has the file open sees it shrink; a hard link keeps it whole.
 
 use synod_transport::ids::{LogIndex, Position, Term};
 use synod_transport::store::HardState;

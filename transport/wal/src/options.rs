@@ -1,6 +1,13 @@
 use crate::error::WalError;
 
 /// Sizes of a log. [`Options::default`] suits a replicated log of small commands.
+///
+/// You may change `segment_bytes` between two starts. A log takes `cache_bytes + window_bytes` of memory,
+/// plus the buffers for one group commit and 24 bytes per entry. Opening it reads 256 KiB or one commit at a
+/// time. Each segment is an open file.
+///
+/// On disk, an entry takes 24 bytes besides its payload, and a group commit 72. On ext4 and XFS, zeros are
+/// written ahead of commits of up to 64 KiB, which doubles the bytes written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
     /// Size of a preallocated segment file: 4 KiB to 1 GiB. A group commit that doesn't fit gets a larger segment of its own. After a smaller

@@ -34,6 +34,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Share the log by reference or in an [`Arc`]. Threads that write at the same time share one sync. The log has no thread of its own and
 /// buffers nothing, so dropping it only closes the files and unlocks the directory.
 ///
+/// Each change blocks, so call it through `spawn_blocking` in async code. For throughput, append batches.
+///
 /// ```
 /// # let dir = tempfile::tempdir()?;
 /// let log = &synod_wal::PlainLog::open(&dir)?;

@@ -86,6 +86,8 @@ const MAX_WAITING: usize = 448 << 20;
 ///
 /// The [`Options`] apply to all groups together. Besides the window and the cache, the log keeps a few hundred bytes in memory for each group,
 /// 24 for each live entry, and 24 for each entry and batch on disk.
+///
+/// Dropping the log doesn't wait for its two threads. The directory is free once they have ended.
 #[derive(Clone)]
 pub struct SharedLog(Arc<Owner>);
 

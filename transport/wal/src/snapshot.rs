@@ -46,6 +46,9 @@ const SYNC_BYTES: u64 = 1 << 20;
 /// A [`SnapshotStore`] in its own directory. Opening it verifies the whole snapshot, in chunks of 1 MiB, and each
 /// read verifies what it returns. If the disk is full, the new snapshot is abandoned with [`StoreError::Full`].
 /// After any other failed write or sync, the store rejects all further calls.
+///
+/// A snapshot is synced after each MiB, so that it never holds up a log on the same device for long. On a
+/// full disk, the store returns `StoreError::Full` and stays usable.
 pub struct FileSnapshotStore {
     files: Arc<dyn Files>,
     dir: PathBuf,

@@ -35,6 +35,8 @@ const VERSION_NAME: &str = "format-version";
 ///
 /// Each name becomes a file name. Where the file system ignores case, as on macOS and Windows, names must differ in more than case. On Windows,
 /// avoid the names of devices, such as `nul`.
+///
+/// On a full disk, the store returns `StoreError::Full` and stays usable.
 pub struct FileStateStore {
     files: Arc<dyn Files>,
     dir: PathBuf,

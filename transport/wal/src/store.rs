@@ -24,6 +24,9 @@ pub type SyncWork = Box<dyn FnOnce() + Send>;
 /// A protocol that stores cells (values by key) can't use this store, because finding the newest value of a key would mean reading the whole log. Use
 /// `synod-redb` instead.
 ///
+/// Dropping the store doesn't wait for its thread, because that would block an async driver. The directory is
+/// free once [`close`](Self::close) has returned, or once the thread has ended.
+///
 /// ```compile_fail,E0277
 /// use synod_transport::{host::Host, ids::LogIndex, machine::Machine};
 ///
