@@ -7,10 +7,27 @@
 //! Threads share a generator by reference. There are no locks and no background threads.
 //!
 //! Generators on the system's clock that have the same layout and node share that position within their process. So you can
-//! create one for each call. The crate's README lists the exceptions under "Limits".
+//! create one for each call. The exceptions are listed below.
 //!
 //! A generator can't know two things by itself: which ids an earlier run of the same node made (see
 //! [`Builder::resume`]), and whether another process uses the same node (see [`Ownership`]).
+//!
+//! # Several generators of one node
+//!
+//! Generators that don't share their position repeat each other's ids, so keep only one in these cases:
+//!
+//! - They have your own clock, or start with `try_next_at` or `reserve_at`, as simulations and replicas do in
+//!   order to get equal ids. A clock that only wraps the system's can return `true` from
+//!   `TimeSource::is_system`.
+//! - They are built with a `ceiling`, or have different layout types, which may number different tables.
+//!
+//! Generators that do share their position need the same options and clock. If one borrows ids from the
+//! future, the others wait or fail, and a generator on `Coarse` takes the later readings of `System` for a
+//! step back.
+//!
+//! If a node has a `Durable`, use no other generator for it. A `Durable` keeps its own position if the shared
+//! one is more than 10 s ahead at its start, and more than [`Backward`] allows, because every later start
+//! would reject such a ceiling. It can then repeat the ids that the others make ahead of the clock.
 
 mod buffered;
 mod builder;

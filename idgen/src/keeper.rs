@@ -29,6 +29,16 @@
 //! | the store also has a ceiling named `idgen-node-7` for this node and layout | ids start above both. That record never changes; `Keeper::overrule` disregards it by storing a copy as `idgen-node-7.overruled` |
 //! | the record is damaged, or from a newer release, another node or another layout | `start` fails and leaves it unchanged |
 //! | a second process starts with the same node | `FileStateStore` refuses to open. With an unlocked store, the first process gets `KeeperError::TakenOver`, unless both access it at the same moment |
+//!
+//! # What you must ensure
+//!
+//! - Only one process may use a `StateStore`, because that trait has no compare-and-swap. `FileStateStore`
+//!   locks its directory.
+//! - A position that you pass to `resume`, `spare`, `adopt`, `raise_ceiling` or `overrule` must be correct
+//!   and already stored. No generator can check that, so prefer `Durable` or `Granted`.
+//!
+//! [`Durable`] stores the ceiling on a thread, and so returns an error on `wasm32-unknown-unknown`. A
+//! [`Keeper`] needs no thread and never waits, but you must call its `extend`.
 
 #[cfg(test)]
 mod spec_states;

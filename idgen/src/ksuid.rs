@@ -63,6 +63,14 @@ impl From<RandomError> for KsuidError {
 }
 
 /// 32 bits for seconds and 128 random bits. Sorts like its bytes, and like its text in a binary collation such as PostgreSQL's `"C"`.
+///
+/// A forked child inherits the counter of `Ksuid::new`. Until the next second, two ids of parent and child
+/// therefore collide with odds of 1 in 2⁹⁶.
+///
+/// - **SQL.** The features `sqlx` and `rusqlite` store a KSUID as `bytea` in PostgreSQL, and as a `BLOB` of
+///   20 bytes in SQLite. A text column in MySQL needs the collation `ascii_bin`.
+/// - **serde.** Readable formats have the text, and binary ones the bytes. The default output of `svix-ksuid`
+///   is read from both. Flattened csv rows have the same limits as for a [`Ulid`](crate::ulid::Ulid).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ksuid {
     seconds: u32,

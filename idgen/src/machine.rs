@@ -12,6 +12,13 @@
 //! The last two need the feature `durable`. Each is an [`Ownership`](crate::node::Ownership), which the generator asks before each id. Don't derive nodes from
 //! MAC or IP addresses: virtual machines may share the former, networks reuse the latter, and neither fits into ten
 //! bits.
+//!
+//! Take pod names from only one StatefulSet: `web-7` and `api-7` both name node 7. A parent and its forked
+//! child also need different nodes if each creates a generator.
+//!
+//! For a lease, use `MachineIds` of the crate `synod`, or follow the example `leased_nodes`. A generator with
+//! a leased node needs no `Durable`, and stops when its lease expires. The crate can't check that your own
+//! `NodeGrants` or `Ownership` follows the rules of its trait.
 
 #[cfg(feature = "durable")]
 mod grant;

@@ -20,6 +20,9 @@ use crate::layout::{Fields, Layout};
 /// assert!(NodeId::<Twitter>::new(1024).is_err()); // 10 bits
 /// # Ok::<(), synod_idgen::node::NodeError>(())
 /// ```
+///
+/// With the feature `serde`, a node is a number. Like a `u32`, it isn't read from a string in an untagged
+/// enum, or as the key of a flattened map.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId<L>(u32, PhantomData<L>);
 

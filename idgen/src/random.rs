@@ -11,6 +11,11 @@
 //! assert_eq!(one.next_u64()?, two.next_u64()?);
 //! # Ok::<(), synod_idgen::random::RandomError>(())
 //! ```
+//!
+//! On `wasm32-unknown-unknown`, the feature `js` takes random bits and the time from JavaScript, through
+//! `wasm-bindgen`. For a host without JavaScript, turn the default features off, or give `getrandom` a
+//! backend, without which it doesn't compile. Ids can then be parsed and serialized, and generators work with
+//! your own clock. Functions that need the system's time return an error that names the feature.
 
 mod seeded;
 #[cfg(feature = "std")]

@@ -21,6 +21,8 @@
 //! your [`Counter`] answers right away. [`StoreCounter`] is a counter in a `StateStore`.
 //!
 //! The idea comes from `INCREMENT … CACHE` of SQL sequences, and the two blocks from Meituan's Leaf-segment.
+//!
+//! For an asynchronous counter, see the example `async_sequence`.
 
 #[cfg(feature = "durable")]
 mod auto_increment;

@@ -29,6 +29,9 @@ impl Uuid {
     /// assert!(Uuid::now_v7() < Uuid::now_v7());
     /// ```
     ///
+    /// A forked child inherits the counter. Until the next millisecond, two ids of parent and child therefore
+    /// collide with odds of 1 in 2⁵⁸.
+    ///
     /// # Panics
     /// If the system has no random bits, or on WebAssembly without the feature `js`.
     /// [`try_now_v7`](Self::try_now_v7) returns an error instead.

@@ -108,6 +108,15 @@ pub enum OverflowPolicy {
 }
 
 /// 48 bits for milliseconds and 80 random bits. Sorts like its bytes and its text.
+///
+/// A forked child inherits the counter of `Ulid::new`. Until the next millisecond, two ids of parent and
+/// child therefore collide with odds of 1 in 2⁶⁴.
+///
+/// - **SQL.** The features `sqlx` and `rusqlite` store a ULID like a [`Uuid`].
+/// - **serde.** Readable formats have the text, and binary ones the bytes. The default output of the crate
+///   `ulid` is read from both. Under `#[serde(flatten)]`, csv guesses the type of each cell, so a text that
+///   looks like a float, or like an integer of more than 64 bits, is an error. In an untagged enum or a
+///   flattened map of csv, so is any text that has only digits, such as that of [`Ulid::NIL`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ulid(u128);
 

@@ -25,6 +25,9 @@ use crate::node::NodeId;
 /// assert_eq!(id.to_string(), "175928847299117063");
 /// # Ok::<(), synod_idgen::layout::IdError>(())
 /// ```
+///
+/// The features `sqlx` and `rusqlite` refuse an id of 2⁶³ or more, because it would be stored as a negative
+/// number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id<L>(u64, PhantomData<L>);
 
