@@ -21,6 +21,30 @@
 //!
 //! In reading order: [`Resolution`] and [`Timestamp`] define a stamp; [`TimeSource`] is the source of readings; [`Options`]
 //! and [`HybridClock`]; `Durable` makes restarts safe; [`NodeTimestamp`] gives a total order.
+//!
+//! `spec/Hybrid.tla` specifies the clock.
+//!
+//! # Restarts and steps of the wall clock
+//!
+//! `Durable` stores a ceiling on a thread. `Keeper` does the same without a thread or waiting. A store of
+//! your own implements the two methods of `synod_transport::store::StateStore`, with an atomic and durable
+//! `set`.
+//!
+//! After a crash, `Durable::start` waits up to about 2 s until the wall clock reaches the ceiling, because
+//! peers would otherwise reject the first stamps. Unless you change `max_lead` or the [`JumpPolicy`], stamps
+//! then keep rising whatever the wall clock does:
+//!
+//! - After the host was suspended, calls wait for one write of the ceiling. If the disk stalls for a second,
+//!   they fail with `UpperBound`: retry, and check `last_error`.
+//! - If the date jumps ahead by more than 10 s, stamps follow the monotonic clock until the new date has
+//!   lasted for 10 s, or a peer's stamp confirms it. The first date that isn't behind the stored ceiling
+//!   counts at once, because it may follow any downtime.
+//! - While the date is behind the stamps, they count on from the last one, and `ahead` says by how much they
+//!   lead. After a wrong date in the future, peers reject them until the date catches up, unless you reset
+//!   the ceiling with `Keeper::overrule`.
+//!
+//! If you raise `max_offset` above 1 s, a remote stamp can raise the ceiling. After a crash, the clock is
+//! then as far ahead as that peer was.
 
 pub(crate) mod civil;
 mod clock;

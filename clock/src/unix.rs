@@ -8,6 +8,10 @@ use core::time::Duration;
 ///
 /// With the feature `serde`, it is serialized as a whole number. Readable formats use a string, because many JSON
 /// parsers round integers above 2^53. Both forms are accepted.
+///
+/// From a database, an integer is read as nanoseconds, and a `timestamp` as UTC. Convert seconds, as from
+/// SQLite's `unixepoch`, and local times in the query. To compare with SQLite's text times, bind a
+/// `SqlTimestamp`: a `UnixTime` parameter is an integer, and so is always less.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub struct UnixTime(#[cfg_attr(feature = "serde", serde(with = "crate::number"))] i64);

@@ -39,6 +39,13 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! A clock sees neither the other processes nor your messages. So each process must pass only its own id,
+//! which is never reused: random ids of 128 bits are safe. Each message must carry the stamp that `send`
+//! returned. Store a clock before you send its stamps, and never restore an old copy.
+//!
+//! Counters have 64 bits. A [`VectorClock`] takes 8 bytes and an id for each process, and a [`DenseClock`] 8
+//! bytes for each member, plus 8.
 
 mod dense;
 mod dotted;

@@ -60,6 +60,11 @@ const BACKOFF_SPINS: u32 = 16;
 /// assert_eq!(b.recv(message)?, stamp(105, 1)); // b is already ahead, so it continues from its own last stamp
 /// # Ok::<(), synod_clock::hybrid::HybridError>(())
 /// ```
+///
+/// Several clocks of one node can tie once a clock has given more stamps than that, follows a remote stamp,
+/// or has your own time source. A new clock can also repeat a stamp from before the wall clock was set back
+/// by more than 10 s or `max_lead`, where a single clock would fail. The clock doesn't detect forks, which
+/// would need `unsafe` code, a dependency or a system call for each stamp. So create it after the fork.
 pub struct HybridClock<
     #[cfg(feature = "std")] P = System,
     #[cfg(not(feature = "std"))] P,

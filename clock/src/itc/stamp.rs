@@ -18,6 +18,9 @@ use crate::causality::Causality;
 /// let stamp = synod_clock::itc::Stamp::seed();
 /// let copy = stamp.clone();
 /// ```
+///
+/// A stamp usually takes a few bytes for each current process. It doesn't name its seed, so nothing detects
+/// stamps from two seeds, or the use of a stored stamp that you have since handed over.
 #[derive(PartialEq, Eq)]
 pub struct Stamp {
     /// Invariant: not empty.
