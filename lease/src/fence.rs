@@ -17,6 +17,9 @@
 ///
 /// Keep it together with the resource, and store it in the same transaction as the change that it admits: `Gate::new(token)`
 /// continues after a restart. With the feature `serde`, it can be a field of a replicated state.
+///
+/// A gate belongs to one lock. It sees only numbers, so it can't tell real tokens from invented ones, or from
+/// those of another lock. It is `Copy`, and a copy learns nothing of what the original admits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Gate {

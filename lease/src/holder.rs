@@ -75,6 +75,9 @@ pub struct NotEnough {
 }
 
 /// Keeps track of one lease. All functions take the current time and return at once.
+///
+/// A holder has no timer and sees no messages. Wake up after the shorter of [`due_in`](Self::due_in) and
+/// [`changes_in`](Self::changes_in), and stop renewing once the state is [`State::Lost`].
 #[derive(Clone, Debug)]
 pub struct Holder {
     drift_ppm: u32,

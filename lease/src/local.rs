@@ -66,6 +66,13 @@ const LEAST_SAVING: Duration = Duration::from_secs(60);
 /// locks.apply(System.monotonic(), &Operation::Release(claim.id))?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+///
+/// `System` of `synod-transport` shows the same time everywhere in a process, and counts suspension on Linux,
+/// macOS and Windows. Each `SystemTime::new()` starts at zero instead.
+///
+/// With a `MemStateStore`, a deleted store or an old copy, a restart looks like a first start: tokens repeat,
+/// and earlier leases aren't awaited. `FileStateStore` locks its directory, so that two instances can't share
+/// it.
 #[derive(Debug)]
 pub struct Local<S: StateStore> {
     store: S,

@@ -29,6 +29,8 @@
 //! assert_eq!(table.apply(4, &acquire("worker 2"), &mut changed)?.token, Some(4));
 //! # Ok::<(), Refused>(())
 //! ```
+//!
+//! The feature `serde` serializes a table and its operations.
 
 mod chunks;
 mod limits;
