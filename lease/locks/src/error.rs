@@ -9,6 +9,9 @@ pub enum LockError {
     Refused(#[from] Refused),
     /// Nobody has answered for ten seconds, the nodes refuse this client, or grants are suspended after a restore
     /// or a recovery.
+    ///
+    /// Retry the request. In a database, the server can't be reached, is a standby, or hangs in its commits.
+    /// For a Synod cluster, `docs/backups.md` says how to resume its locks.
     #[error("nobody can grant locks at the moment: {0}")]
     Unavailable(String),
     /// The lease ended before the work did, because nobody could renew it. The work was cancelled, or has blocked until after that.

@@ -78,6 +78,10 @@ impl Locks {
     }
 
     /// Sets the TTL, which is how long a crashed holder keeps a lock. Default: 15 seconds, and at least 3 in a cluster. See [Choose a TTL](#choose-a-ttl).
+    ///
+    /// A Synod cluster rejects TTLs below three election timeouts, because no lease could be renewed during
+    /// an election. If a crashed holder was also that cluster's leader, the next leader restarts the TTL. The
+    /// lock is then free up to one TTL later, plus a second or two for the election.
     #[must_use]
     pub fn with_ttl(mut self, ttl: Duration) -> Self {
         self.wanted.term = ttl;
@@ -138,6 +142,9 @@ impl Locks {
     }
 
     /// Measures leases with another clock, for tests.
+    ///
+    /// On Linux, macOS and Windows, the default clock keeps running while the host is asleep. On other
+    /// systems it may stand still, so supply one that doesn't.
     #[must_use]
     pub fn with_clock(mut self, clock: impl Fn() -> Reading + Send + Sync + 'static) -> Self {
         self.clock = Arc::new(clock);
@@ -183,6 +190,9 @@ impl Locks {
 
     /// Waits for a lock. Locks are granted in the order in which they were asked for. If you stop waiting, you leave the queue.
     /// Locks aren't reentrant: a holder that asks again waits for itself.
+    ///
+    /// In a database, a waiter polls every 5 ms while the queue moves, and otherwise slows down to every 850
+    /// ms with the default TTL. A waiter that has exited is skipped two seconds after its turn has come.
     ///
     /// # Errors
     /// See [`LockError`].
@@ -251,6 +261,8 @@ impl Locks {
     /// of its own.
     ///
     /// A page ends with the lock that brings it to `limit` holders, which counts as 1 to 1000. The holders of a shared lock are never split.
+    ///
+    /// In a database, a page reads all 256 values, and is no snapshot.
     ///
     /// # Errors
     /// If nobody answers.

@@ -35,6 +35,11 @@ const RAISES: u32 = 8;
 /// println!("{}", ids.next().await?);
 /// # Ok(()) }
 /// ```
+///
+/// In a database, ids stay unique unless somebody deletes or restores the locks on a running server, or two
+/// primaries accept writes. Where writes are lost, that needs the clocks of the server and of the clients
+/// within five seconds of each other. After any restart of the server, new generators wait 15 seconds. A
+/// restart of a server whose clock is ahead can stop ids, with an error, until that time has come.
 #[derive(Clone)]
 pub struct Snowflakes<L: Layout = Twitter> {
     current: watch::Receiver<Current<L>>,

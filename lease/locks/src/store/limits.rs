@@ -1,4 +1,7 @@
 //! How the locks in one key share its room.
+//!
+//! Locks with the same hash share a capacity, because clients of release 4 expect them in one value. Claims
+//! have a reserve above that capacity, so stored data never keeps anybody from taking a lock.
 
 use synod_lease::table::{Entry, MAX_ITEM, Refused, check_len};
 

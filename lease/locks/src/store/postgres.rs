@@ -43,6 +43,14 @@ const RESTORE_PAUSE: Duration = Duration::from_secs(5);
 
 /// A [`LockStore`] in PostgreSQL 12 or later. It uses one connection, reconnects by itself, and keeps no state in its session. While the server
 /// hangs, it leaves at most two more backends behind.
+///
+/// Requests that wait for the connection share a round trip and a commit, so a crowd of acquisitions delays
+/// no renewal. All clients together leave at most 16 backends hanging in a commit, for example while a
+/// synchronous standby is down. Further calls fail with `Unavailable` until those have ended. A backend whose
+/// connection the network drops silently stays idle until PostgreSQL's TCP keepalive ends it.
+///
+/// Items and saved values can appear in PostgreSQL's log, in hexadecimal, when it logs a failed or slow
+/// statement.
 pub struct Postgres {
     connection: Reconnecting<Batches>,
     shared: Arc<Shared>,
@@ -214,6 +222,10 @@ impl PostgresBuilder {
     /// of the URL, the role, the database or a pool's hook. Name the schema here if a pooler sets the path, as `connect_query` does.
     ///
     /// Only clients of the same table exclude each other.
+    ///
+    /// Behind a pooler, `alter role` can set the path too, but a `set` looks like what another client has
+    /// left behind. Missing tables are created in the path's first schema, unless the path contains `$user`
+    /// and another schema has locks already.
     pub fn table(mut self, name: impl Into<String>) -> Self {
         self.table = Some(name.into());
         self
@@ -230,6 +242,9 @@ impl PostgresBuilder {
     ///
     /// A copy of a stopped server's files looks like a server that has slept. So wait one TTL between stopping a server and starting such a
     /// cold backup, or a lock can have two holders. Fencing tokens still grow.
+    ///
+    /// Requests also wait if the server has reset its statistics, as a recovery does. A cold backup is
+    /// recognised once a client of the original reaches it, unless that client is of release 4 or 5.
     pub fn trust_clean_shutdown(mut self) -> Self {
         self.trusts_clean_shutdown = true;
         self

@@ -2,6 +2,11 @@
 //!
 //! One task at a time executes all waiting requests of this process in one swap. So they don't conflict with each other, and a renewal never
 //! waits for more than the swap that is under way. That task also finishes a call whose caller has left, which spares a new connection.
+//!
+//! An operation takes one round trip if this client has read the key in the last ten seconds from a nearby
+//! server, and nobody else has written it since. Otherwise it takes two or three. A client that has lost two
+//! swaps in a row reserves the key for a few round trips, so that nearer clients can't starve it. Clients of
+//! releases 4 and 5 ignore reservations.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

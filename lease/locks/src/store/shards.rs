@@ -33,6 +33,8 @@ const PARALLEL_READS: usize = 32;
 
 impl Locks {
     /// Keeps locks in a database, without a cluster. The module [`store`](crate::store) says what that guarantees.
+    ///
+    /// `synod::Client::call_fenced` rejects these locks, because it needs those of its own cluster.
     pub fn on(store: impl LockStore) -> Self {
         let shards = Shards { store: Arc::new(store), shards: Arc::default(), is_trusted: false };
         granted_by(Arc::new(shards), Environment::default(), Releases::default())
