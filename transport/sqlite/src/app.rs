@@ -25,6 +25,8 @@ const DEFAULT_MAX_STEPS: u64 = 500_000_000;
 const DEFAULT_MAX_DURATION: Duration = Duration::from_secs(120);
 
 /// The index and the time of a command, and its timers.
+///
+/// Store a timer in a column with `TimerId::get`, and read it back with `TimerId::new`.
 pub type Context<A> = synod_service::Context<Sqlite<A>>;
 
 /// A replicated application whose state is an SQLite database. [`Sqlite::new`] turns it into an [`App`].
@@ -51,6 +53,30 @@ pub trait SqlApp: Sized + Send + 'static {
     /// - No key counts as copied in a script that has a `ROLLBACK TO`, or a temporary table with the name of another table.
     /// - That check runs the `SELECT` an extra time, and holds a digest of each copied key in memory. Begin the script with the pragma to avoid that.
     /// - As in SQLite, a table's indexes, triggers and `AUTOINCREMENT` counter are dropped with it.
+    ///
+    /// # Scripts
+    ///
+    /// - The pragmas `foreign_keys`, `defer_foreign_keys`, `legacy_alter_table` and
+    ///   `ignore_check_constraints` hold until the script ends. `foreign_key_check` fails a script that has
+    ///   broken a reference.
+    /// - Pragmas that tune the file or the connection, such as `journal_mode`, `user_version` and `optimize`,
+    ///   have no effect. Other pragmas are refused, and so is `ROLLBACK` without a savepoint.
+    /// - A script must drop the temporary tables, views and triggers that it creates.
+    /// - `sqlite_schema` gives its rows sorted by name, without page numbers. Reading it through a view or a
+    ///   trigger is refused, and so is reading `sqlite_temp_schema`.
+    /// - A script of over 256 KiB is logged as a checksum, and a replica with another text stalls at it.
+    ///
+    /// # Failed migrations
+    ///
+    /// A node tries all migrations on an empty database. It refuses to open its real database if one fails
+    /// there, or if you have edited `SCHEMA` or moved a migration that has run. Line endings don't count. A
+    /// program that lacks a migration that has run stalls at its start, so its node isn't ready.
+    ///
+    /// If a migration fails on the data, it is undone and its command is refused. Either correct the data, or
+    /// correct the text and upgrade the nodes one by one. The command succeeds once an upgraded node leads,
+    /// and the nodes with the old text then run the new one too. The replicas of a group in which the old
+    /// text has succeeded log a warning at each start. So let the correction lead to the same schema, or
+    /// follow it with a migration that works on both.
     const MIGRATIONS: &'static [&'static str] = &[];
 
     /// Executes a command. The result must depend only on the database, the command and the context, so `self` is for constants.
@@ -83,6 +109,34 @@ pub trait SqlApp: Sized + Send + 'static {
 /// One replica's database, with the application that changes it.
 ///
 /// A node opens the database in its data directory. Without a node, call [`State::open_in`] first.
+///
+/// If you drive a `Replica` yourself, propose `Replica::settings`, which writes the migrations and limits to
+/// the log.
+///
+/// # Large commands
+///
+/// Every replica holds back the result of a large command until the leader's *verdict* in the log accepts or
+/// refuses it. The leader refuses a command that exceeds one of the limits below, takes over three quarters
+/// of its free disk space, or takes over half and leaves too little for a checkpoint. If a snapshot or
+/// another program has left less than 384 KiB, the leader first retries for 5 s. A replica that has no room
+/// for an accepted command stalls alone.
+///
+/// A command is large if it runs a migration or `ANALYZE`, if it or any trigger copies a whole table with
+/// `SELECT *`, or if it exceeds a bound on its steps or on the length of a value or row. Those bounds grow
+/// with the square root of the room that is left on the leader's disk, or below `with_max_bytes`: about 9000
+/// steps and 73 kB with 1 GB, and about 91,000 steps and 730 kB with 100 GB. With less than 16 MiB of disk,
+/// every command is large. A command may also store values of twice its own length, in fewer steps. With
+/// virtual tables, the bound on length is at least 256 KiB. `execute` is called a second time if it meets a
+/// longer value.
+///
+/// The group applies nothing else during a verdict. While verdicts are frequent, the leader proposes three
+/// commands at a time, so that reads don't queue behind them.
+///
+/// # Files
+///
+/// Temporary files are in the directory of an open database, unless you set `SQLITE_TMPDIR`. If another
+/// program's lock keeps the default group from opening its database, the node doesn't start, whereas any
+/// other group keeps trying.
 pub struct Sqlite<A> {
     options: Options,
     role: Role<A>,
@@ -128,6 +182,10 @@ impl<A: SqlApp> Sqlite<A> {
     }
 
     /// The size of each connection's page cache. The default is 1 MiB, because a node may have thousands of databases.
+    ///
+    /// An open database has three file descriptors and 64 prepared statements. A reader, a snapshot or a
+    /// comparison adds a connection with two descriptors, and lets the write-ahead log grow until it ends.
+    /// One connection stays open for typed queries.
     #[must_use]
     pub fn with_cache_bytes(mut self, bytes: u64) -> Self {
         self.options.cache_bytes = bytes;
@@ -136,6 +194,10 @@ impl<A: SqlApp> Sqlite<A> {
 
     /// Keeps the database at about this size, and so from filling the disk that it shares with the log. A command that adds more than fits is
     /// refused, while reads and deletions go on. The leader's limit holds for all replicas. The default is no limit.
+    ///
+    /// Updates get another 1/16, and migrations always pass. Small commands aren't measured one by one, so
+    /// those in flight can exceed the limit if they store over four times their own length. On a driver
+    /// without verdicts, the limit relies on an estimate of each row's size.
     #[must_use]
     pub fn with_max_bytes(mut self, bytes: u64) -> Self {
         self.options.max_bytes = Some(bytes);
@@ -144,6 +206,10 @@ impl<A: SqlApp> Sqlite<A> {
 
     /// How many instructions of SQLite's virtual machine one command may take, with its migrations. A longer one is undone and refused, so that it
     /// can't hold up its group for ever. The leader's limit holds for all replicas. The default is 500 million, which is enough to write millions of rows.
+    ///
+    /// Steps depend on the query plan. So replicas with different versions of SQLite can disagree about a
+    /// command if their counts differ by a factor of two, or if this limit is below twice the bound for a
+    /// large command. The next comparison then rebuilds the minority.
     #[must_use]
     pub fn with_max_steps(mut self, steps: u64) -> Self {
         self.options.max_steps = steps;
@@ -163,6 +229,9 @@ impl<A: SqlApp> Sqlite<A> {
     /// A typed query runs beside the commands, and its statements fail once its caller has gone. Anywhere else, as in `Node::read`, the replica applies
     /// no commands meanwhile, and the limit of [`with_max_steps`](Self::with_max_steps) holds.
     ///
+    /// A typed query sees the state of the moment when it began. A stale read of either kind waits at most
+    /// 100 ms for a long command, and then reads the last commit on another thread.
+    ///
     /// # Errors
     /// If the replica is stalled, or this program doesn't know the schema of the database.
     pub fn read(&self) -> Result<&Transaction, Error> {
@@ -176,6 +245,8 @@ impl<A: SqlApp> Sqlite<A> {
     ///
     /// It has a connection of its own, and SQLite's write-ahead log grows until it is dropped. A typed query needs none, and would get one that
     /// may see later commands than [`read`](Self::read) does.
+    ///
+    /// This needs `Node::read`, which reaches only the default group. Other groups answer typed queries.
     ///
     /// # Errors
     /// Like [`read`](Self::read), or if the connection can't be opened.

@@ -12,6 +12,15 @@ pub(crate) const FOREIGN_KEY_FAILED: &str = "FOREIGN KEY constraint failed";
 /// Why a statement, a command or a query has failed. It can be part of a query's reply.
 ///
 /// An error is either [local](Self::is_local) to one replica, or the same on all replicas.
+///
+/// - A violated constraint, a missing row, a wrong type, a mistake in the SQL and [`Error::refused`] are the
+///   same everywhere. `execute` may handle such an error and continue. If it returns the error, the command
+///   is undone, and the client gets `CallError::Refused`.
+/// - A command that exceeds a limit is undone and refused, even if `execute` ignores the error.
+/// - A busy database, a full disk, failed I/O, a lack of memory and any unknown error are local. The replica
+///   stalls: it releases the write lock, keeps voting, and retries. No client gets such an error as the
+///   result of a command.
+/// - If a command, a query or a comparison finds corruption, the replica is rebuilt from the leader's state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Error {
     is_local: bool,

@@ -26,6 +26,31 @@ const VALUE_BYTES: usize = 8;
 /// `EXPLAIN` or a `PRAGMA` that only reads.
 /// Prepared statements are cached. A statement that fails with a deterministic error is undone as usual in SQLite, and the command may continue. After a
 /// [local](Error::is_local) error, all further statements fail and the replica stalls, whatever the command returns.
+///
+/// # Deterministic SQL
+///
+/// These rules hold in commands, and also in defaults, triggers, views and migrations.
+///
+/// - Date functions use the leader's time from the log. In `SCHEMA` that is 1970, and a query uses the node's
+///   own clock. As in SQLite, an index or a generated column may use them, but not the clock.
+/// - `random()` and `randomblob()` are seeded from the command's index and time, so put secrets into the
+///   command instead. Math functions give the same digits on all systems.
+/// - `last_insert_rowid()` and `changes()` begin at 0 in each command and each script.
+/// - Foreign keys, `OR ROLLBACK` and `RAISE(ROLLBACK, …)` always apply, and treat the command as their
+///   transaction.
+/// - Tables of `fts5`, `fts5vocab`, `rtree` and `rtree_i32` are in snapshots. Use FTS5's `rank` only in
+///   queries, because it depends on the system's logarithm. The option `crisismerge` is limited to 64.
+/// - The statistics of `ANALYZE` are replicated, without the samples of `sqlite_stat4`.
+/// - Pragma functions that describe a table or an index work, such as `pragma_table_info`.
+/// - Only the schema and migrations may use `CREATE`, `ALTER`, `DROP`, `PRAGMA`, `VACUUM`, temporary tables,
+///   transactions and savepoints.
+/// - `ATTACH`, `total_changes()` and facts about the host, such as `'localtime'`, `'utc'` and
+///   `sqlite_version()`, are refused. So is the rowid 2⁶³ − 1, after which SQLite would choose rowids at
+///   random.
+/// - The tables `_synod*`, `sqlite_*` and `dbstat` are refused. But a command may read `sqlite_stat1`, and
+///   read or delete rows of `sqlite_sequence`, without their rowids. A query may read `sqlite_schema` and
+///   `dbstat`.
+/// - Rowids count when replicas are compared, so insert rows in a fixed order.
 pub struct Transaction {
     pub(crate) connection: Connection,
     pub(crate) guard: Guard,
