@@ -12,8 +12,12 @@ use crate::store::reservations::{Addition, overlap};
 use crate::store::state::State;
 use crate::store::{Command, Reply, Store};
 
-/// An application that has a [`Store`] among its fields, and passes the store's commands on to it. The [crate's documentation](crate) has an
-/// example. Its [`App::queries`] must call [`add_queries`].
+/// An application that has a [`Store`] among its fields, and passes the store's commands on to it. `examples/embedded.rs` shows
+/// one. Its [`App::queries`] must call [`add_queries`].
+///
+/// The application and the store share one log, one snapshot and one backup, but `etcdctl snapshot save`
+/// contains only the store. Serde encodes such a state in memory, so a snapshot needs room for further copies
+/// of the store. Only the default group serves the API.
 pub trait Embed: App<Command: Send + Sync, Reply: Send> + Sized {
     /// Returns the application's store.
     fn store(&self) -> &Store;

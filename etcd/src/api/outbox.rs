@@ -2,6 +2,10 @@
 //!
 //! Such a response is encoded as its client reads it, and shares its keys and values with the state. That leaves two costs: its own list of
 //! them, and whatever it keeps alive after the state has dropped it. A response that is cut off frees both, although nobody polls it.
+//!
+//! A list takes about 100 bytes per key. Once the lists add up to the budget, further large reads wait. A
+//! response is also cut off if it would keep more than the budget alive after a compaction or a snapshot from
+//! the leader.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;

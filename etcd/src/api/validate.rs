@@ -1,4 +1,7 @@
 //! The checks of a request that need no state, in etcd's order.
+//!
+//! A transaction that is nested too deeply gets `InvalidArgument`, or `Internal` from the decoder beyond 48
+//! levels.
 
 use std::collections::BTreeSet;
 

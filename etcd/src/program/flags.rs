@@ -48,6 +48,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "STATE", default_value = "new")]
     pub(crate) initial_cluster_state: ClusterState,
     /// A node without data joins only a cluster with the same token.
+    /// With --initial-cluster-state existing and no token, it joins any cluster that its list names.
     #[arg(long, value_name = "TOKEN")]
     pub(crate) initial_cluster_token: Option<String>,
     /// Permit http://, or clients without a certificate, on other addresses than loopback. Whoever reaches such a port has full control. Users and roles
@@ -93,9 +94,13 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "AMOUNT", default_value = "0")]
     auto_compaction_retention: String,
     /// `simple` for tokens that each use renews, or `jwt,ttl=DURATION` for those that expire. Both are signed with the cluster's own keys.
+    /// A token works on every member until its user's password changes; open watches and keep-alives outlast
+    /// that. A JWT from another issuer is refused.
     #[arg(long, value_name = "KIND", default_value = "simple")]
     auth_token: String,
     /// How long a simple token may be unused.
+    /// Each member counts from the token's issue, or from its last use since that member's start. So the
+    /// members' clocks must agree within this time.
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     auth_token_ttl: u32,
     /// The cost of bcrypt for new passwords. As in etcd, a value outside of 4 to 31 means the default.

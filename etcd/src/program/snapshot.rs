@@ -32,6 +32,18 @@ const SWITCHES: [&str; 4] =
 pub(crate) enum Snapshot {
     /// Make a data directory from a snapshot of etcd or synod-etcd, or from a file of `synodctl backup`. Run it for each member, with the same
     /// file, --initial-cluster and token.
+    ///
+    /// Without --initial-cluster, this restores a single member, which the others can then join. Use a new
+    /// token for each restore of the same file: members from an earlier restore refuse the new ones, but only
+    /// those that they have met.
+    ///
+    /// A truncated or damaged file is refused. After a failed or killed restore, no node starts on the
+    /// directory until a restore succeeds. But a restore that is killed before it has created a file leaves
+    /// no trace, so check the exit status.
+    ///
+    /// Unless the file is from etcd, the revision jumps to the time since 2026 in units of 10 microseconds.
+    /// It then has at most 14 digits, unless the data already has a higher one. A small key takes more of the
+    /// quota than in etcd, and the restore warns if the data exceeds the default.
     #[command(args_override_self = true)]
     Restore(Box<Restore>),
     /// Verify such a file, and print its hash, its revision, the number of its records and its size.

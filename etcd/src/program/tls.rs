@@ -12,15 +12,19 @@ use synod::{PemFiles, Role, Tls};
 #[derive(Args)]
 pub(crate) struct ServerFlags {
     /// The certificate for clients.
+    /// It may be from any CA, and needs only the usage serverAuth.
     #[arg(long, value_name = "FILE", requires = "key_file")]
     cert_file: Option<PathBuf>,
     /// Its private key.
+    /// RSA or ECDSA, in PKCS#1, SEC1 or PKCS#8.
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     key_file: Option<PathBuf>,
     /// Clients need a certificate from one of these CAs.
+    /// That holds with or without --client-cert-auth.
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
     /// The common name in a client's certificate is its user, unless it sends a token.
+    /// A Synod role in the certificate limits the client in addition.
     #[arg(long)]
     pub(crate) client_cert_auth: bool,
     /// A client's certificate needs one of these common names.
@@ -36,6 +40,7 @@ pub(crate) struct ServerFlags {
     )]
     client_cert_allowed_hostname: Vec<String>,
     /// The certificate for other members.
+    /// It needs the usages serverAuth and clientAuth, or a new node fails to start.
     #[arg(long, value_name = "FILE", requires_all = ["peer_key_file", "peer_trusted_ca_file"])]
     peer_cert_file: Option<PathBuf>,
     /// Its private key.

@@ -2,6 +2,9 @@
 //!
 //! As in etcd, all comparisons see the state from before the request, each operation sees the changes of the earlier ones, and all changes
 //! share one revision. A request that is refused changes nothing.
+//!
+//! A range in a transaction that may write holds up other writes while it is scanned. The values that
+//! `ignore_value` copies count towards the limit of the response.
 
 use prost::Message as _;
 use synod::CowMap;

@@ -2,6 +2,9 @@
 //!
 //! The runtime's threads also send the node's heartbeats, so these reads take turns on a blocking thread. Watchers that want the same events
 //! share them, as long as one of their clients is still reading.
+//!
+//! Such a revision stays in memory until its watchers have read it, even after a compaction, and takes 24
+//! bytes more per event.
 
 use std::sync::{Arc, Weak};
 
