@@ -61,7 +61,7 @@ const BACKOFF_SPINS: u32 = 16;
 /// # Ok::<(), synod_clock::hybrid::HybridError>(())
 /// ```
 ///
-/// Several clocks of one node can tie once a clock has given more stamps than that, follows a remote stamp,
+/// Several clocks of one node can tie once a clock has given more than 256 stamps, follows a remote stamp,
 /// or has your own time source. A new clock can also repeat a stamp from before the wall clock was set back
 /// by more than 10 s or `max_lead`, where a single clock would fail. The clock doesn't detect forks, which
 /// would need `unsafe` code, a dependency or a system call for each stamp. So create it after the fork.

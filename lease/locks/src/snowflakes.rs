@@ -36,7 +36,7 @@ const RAISES: u32 = 8;
 /// # Ok(()) }
 /// ```
 ///
-/// In a database, ids stay unique unless somebody deletes or restores the locks on a running server, or two
+/// In a database, ids stay unique unless somebody deletes, restores or copies the locks on one server, or two
 /// primaries accept writes. Where writes are lost, that needs the clocks of the server and of the clients
 /// within five seconds of each other. After any restart of the server, new generators wait 15 seconds. A
 /// restart of a server whose clock is ahead can stop ids, with an error, until that time has come.
