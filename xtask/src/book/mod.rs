@@ -2,6 +2,14 @@
 //!
 //! The chapters are spread over the repository, but mdBook copies everything below its source directory into the book. So this task
 //! stages the chapters and the files that they link to, in the layout of the repository, and runs mdBook on that copy.
+//!
+//! A link to a directory leads to its README. Links to a directory without one, to a page under `xtask` and
+//! to a Rust item become plain text. Like rustdoc, the book takes an unlabelled code block for Rust, and
+//! hides its lines that start with `# `.
+//!
+//! The task also fails on a warning of mdBook, and on a page in `docs` that `SUMMARY.md` omits. Unless the
+//! right version of mdBook is on `PATH`, the task installs it from conda-forge with `micromamba`, or else
+//! with `cargo install`.
 
 mod markdown;
 

@@ -1,4 +1,8 @@
 //! Upgrades a cluster of each release under load. Each version leads the other, and installs the other's snapshots.
+//!
+//! Three processes are killed and upgraded one by one, and one is rolled back on the way. Then the cluster
+//! migrates to CBOR and restarts. No acknowledged write may be lost. That runs for `synod-kv` with Raft and
+//! Paxos from release 2 on, for `synod-shards` from release 3 on, and for `synod-booking` from release 4 on.
 
 use std::path::Path;
 
