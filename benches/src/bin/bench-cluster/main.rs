@@ -1,4 +1,7 @@
 //! Durable puts and linearizable reads of `synod-kv`, next to etcd: three processes each, on the same disk.
+//!
+//! The open loop counts latency from the scheduled time. The rows `program/` have integer keys and values of
+//! one length. The others, like the benchmark `latency`, have keys of 39 to 53 bytes and values of 32 to 480.
 
 mod bare;
 mod data;

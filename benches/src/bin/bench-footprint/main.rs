@@ -1,4 +1,8 @@
 //! Peak memory and disk space of three processes with a small state, and what stays after a large state is deleted.
+//!
+//! `--long` adds 1.2 million writes of 3 bytes. The runs with 16 groups miss the goals for memory and for
+//! returned space, because the unused default group keeps its first segment of 64 MiB. Three nodes of etcd
+//! need about 15 GiB of memory and 9 GiB of disk space.
 
 mod nodes;
 mod system;

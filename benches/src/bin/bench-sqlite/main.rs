@@ -1,4 +1,11 @@
 //! Applications in SQLite: inserts next to hiqlite, the memory of a node that joins, and the cost of pending timers and of a long query.
+//!
+//! - `inserts`: After each round, every replica must have exactly the acknowledged rows. CPU time is that of
+//!   all three processes until they are idle again.
+//! - `join`: A node restores a snapshot and rebuilds the index. Its memory is its peak resident set, without
+//!   the kernel's page cache.
+//! - `timers`, `query`: Two clusters take turns for 200 ms each. One has a million pending timers, or an
+//!   endless query at its leader. A difference is the median of the ratios in 41 rounds.
 
 mod cluster;
 mod node;

@@ -1,4 +1,6 @@
 //! Writes the blocks of `docs/performance.md` and their charts, as `benches/page.txt` selects them.
+//!
+//! A quick, unoptimized or failed run leaves its block alone.
 
 use std::fs;
 
