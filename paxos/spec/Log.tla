@@ -38,7 +38,7 @@ Init ==
 ---------------------------------------------------------------------------------
 (* Leaders. Each ballot belongs to one node, which uses it once. *)
 
-(* The logs that the leader may adopt, according to the promises of a quorum. Its own log can be among them. *)
+(* The logs that the leader may adopt, according to the promises of a quorum. Its own log can be among them. Code: `choose`. *)
 Adoptable(b) ==
     LET answered == {m.from : m \in Sent("promise", b)}
         enough == IF Fault = "no-quorum" THEN {{n} : n \in answered} ELSE {q \in Quorums : q \subseteq answered}
@@ -50,10 +50,11 @@ Send(b, l, value) ==
     /\ messages' = (messages \ Sent("promise", b)) \cup {[kind |-> "accept", ballot |-> b, log |-> Append(l, <<b, value>>)]}
     /\ UNCHANGED <<promised, log, matched>>
 
-(* The first entry is blank. *)
+(* The first entry is blank. Code: `lead`. *)
 Lead(b) == \E l \in Adoptable(b) : Send(b, l, "blank")
 
-(* Continues the longest log that it has sent. After a crash, a leader no longer knows this log, so it needs a new ballot. *)
+(* Continues the longest log that it has sent. After a crash, a leader no longer knows this log, so it needs a new ballot.
+   Code: `on_propose`. *)
 Propose(b) ==
     \E m \in Sent("accept", b), v \in Values :
         /\ Len(m.log) < Length
@@ -63,13 +64,15 @@ Propose(b) ==
 ---------------------------------------------------------------------------------
 (* All nodes, including the leader's own. *)
 
+(* Code: `on_prepare`. *)
 Promise(n, b) ==
     /\ b > promised[n] /\ Sent("accept", b) = {}
     /\ promised' = [promised EXCEPT ![n] = b]
     /\ messages' = messages \cup {[kind |-> "promise", from |-> n, ballot |-> b, log |-> log[n]]}
     /\ UNCHANGED <<log, matched>>
 
-(* Copies entry i of another log if the entry before is the same in both. If the node already has entry i, it also keeps what follows. *)
+(* Copies entry i of another log if the entry before is the same in both. If the node already has entry i, it also keeps what follows.
+   Code: `merge`. *)
 Copy(n, l, i) ==
     LET before(entries) == IF i = 1 THEN <<>> ELSE entries[i - 1]
         isKnown == i <= Len(log[n]) /\ log[n][i] = l[i]
@@ -77,6 +80,7 @@ Copy(n, l, i) ==
         /\ before(log[n]) = before(l) \/ Fault = "any-place"
         /\ log' = [log EXCEPT ![n] = IF isKnown /\ Fault # "truncate" THEN @ ELSE Append(SubSeq(@, 1, i - 1), l[i])]
 
+(* Code: `on_accept`. *)
 Accept(n, b) ==
     /\ b >= promised[n] \/ Fault = "accept-anyway"
     /\ \E m \in Sent("accept", b) : \E i \in 1..Len(m.log) :
@@ -85,7 +89,7 @@ Accept(n, b) ==
     /\ promised' = IF Fault = "accept-without-promise" THEN promised ELSE [promised EXCEPT ![n] = b]
     /\ UNCHANGED messages
 
-(* The next leader copies what its own node lacks, entry by entry. A crash can interrupt this. *)
+(* The next leader copies what its own node lacks, entry by entry. A crash can interrupt this. Code: `adopt_from`. *)
 Adopt(n, b) ==
     /\ b = promised[n]
     /\ \E l \in Adoptable(b) : \E i \in 1..Len(l) : Copy(n, l, i)
@@ -101,6 +105,7 @@ FairSpec == Spec /\ WF_vars(Lead(Last)) /\ \A n \in Nodes : WF_vars(Promise(n, L
 
 (* What is decided at position i. A leader only counts who has an entry of its own. Each log that it sends ends with one. *)
 IsAccepted(b, i) == {n \in Nodes : matched[b][n] >= i} \in Quorums
+(* Code: `advance_commit`, with the `matched` that `on_accepted` records. *)
 Decided(i) ==
     LET isDecided(m) == IsAccepted(m.ballot, IF Fault = "any-entry" THEN i ELSE Len(m.log))
     IN  {m.log[i] : m \in {n \in messages : n.kind = "accept" /\ i <= Len(n.log) /\ isDecided(n)}}

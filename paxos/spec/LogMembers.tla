@@ -64,6 +64,7 @@ Init ==
 Question(n, l, floor) ==
     [at |-> {n}, floor |-> floor, leads |-> 0, configuration |-> Configured(l), answered |-> {n}, newest |-> End(l)]
 
+(* Code: `start_reads` in Paxos, `start_read_round` in Raft. *)
 BeginRead(n) ==
     /\ read = NoRead /\ n \in Readers
     /\ Engine = "paxos" \/ HasCommittedOwnEntry(n)
@@ -72,11 +73,13 @@ BeginRead(n) ==
        IN  read' = IF leads[n] THEN [question EXCEPT !.leads = term[n], !.newest = newest] ELSE question
     /\ UNCHANGED <<term, leads, log, commit, matched, decided>>
 
-(* A leader that knows what is committed needn't report its undecided entries, which the reader would have to wait for. *)
+(* A leader that knows what is committed needn't report its undecided entries, which the reader would have to wait for.
+   Code: `on_ask`, only in Paxos. *)
 Reported(p) ==
     IF HasCommittedOwnEntry(p) \/ (leads[p] /\ Fault = "early-report") THEN End(SubSeq(log[p], 1, commit[p])) ELSE End(log[p])
 
-(* The reader may ignore any answer, so it can choose the quorum whose logs are decided first. *)
+(* The reader may ignore any answer, so it can choose the quorum whose logs are decided first.
+   Code: `on_alive` in Paxos, `on_heartbeat_reply` in Raft. *)
 Answer(p) ==
     /\ read.at # {} /\ p \notin read.answered
     /\ read.leads \in {0, term[p]}
@@ -85,18 +88,21 @@ Answer(p) ==
     /\ UNCHANGED <<term, leads, log, commit, matched, decided>>
 
 (* Node n changes its log. If that changes its configuration, the answers about logs no longer count, and it asks again. A leader keeps its
-   answers: it changes one vote at a time, and only while no other leader can have been elected without its latest configuration. *)
+   answers: it changes one vote at a time, and only while no other leader can have been elected without its latest configuration.
+   Code: `forget_outdated_answers`, only in Paxos. *)
 Store(n, l) ==
     /\ log' = [log EXCEPT ![n] = l]
     /\ read' = IF n \in read.at /\ read.leads = 0 /\ read.configuration # Configured(l) /\ Fault # "old-answers"
                THEN Question(n, l, read.floor) ELSE read
 
+(* Code: `continue_round` in Paxos, `confirm_reads` in Raft. *)
 IsReady(n) ==
     /\ n \in read.at /\ read.leads \in {0, term[n]}
     /\ IsQuorum(read.answered, log[n]) /\ commit[n] >= read.newest.index
 
 (* A follower of Raft asks its leader. The request leaves after the read has begun, and has the follower's term, so it proves as much as
-   the answer to a heartbeat. It may arrive at any later time. If that isn't enough, the leader begins a read of its own. *)
+   the answer to a heartbeat. It may arrive at any later time. If that isn't enough, the leader begins a read of its own.
+   Code: `ask_leader`, only in Raft. *)
 Ask(n) ==
     /\ read = NoRead /\ n \in Askers /\ ~leads[n]
     /\ read' = [at |-> {}, floor |-> decided, asker |-> n, term |-> term[n]]
@@ -108,7 +114,7 @@ Confirms(pair, l) ==
       [] Fault = "new-voters-only" -> IsMajority(pair, Voters(l))
       [] OTHER -> IsQuorum(pair, l)
 
-(* Whether n may answer the request at once, with its commit index. *)
+(* Whether n may answer the request at once, with its commit index. Code: `on_read_request`, only in Raft. *)
 AnswersAtOnce(n) ==
     /\ "asker" \in DOMAIN read /\ leads[n]
     /\ term[n] = read.term \/ Fault = "any-term"
@@ -167,7 +173,8 @@ Commit(n) ==
         /\ matched' = [matched EXCEPT ![n] = [p \in Nodes |-> IF @[p] > i THEN @[p] ELSE 0]]
         /\ UNCHANGED <<term, leads, log, read>>
 
-(* A leader that learns that it has no vote asks a voter to campaign, which is an `Elect`. If that takes too long, it steps down anyway. *)
+(* A leader that learns that it has no vote asks a voter to campaign, which is an `Elect`. If that takes too long, it steps down anyway.
+   Code: `continue_change`, `continue_handover`. *)
 HandOver(n) ==
     /\ IsLeadingLearner(n) /\ Fault # "no-hand-over"
     /\ leads' = [leads EXCEPT ![n] = FALSE] /\ matched' = [matched EXCEPT ![n] = Nothing]

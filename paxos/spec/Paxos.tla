@@ -1,6 +1,9 @@
 ---------------------------------- MODULE Paxos ----------------------------------
 (* Voting with messages. Proposers collect promises to find out what they may propose. Messages are never removed, so they can arrive late,
    twice, in any order, or never. A crash changes nothing here, because acceptors store everything before they answer. *)
+
+(* The code is paxos/src/single.rs, where `Learner::on_accepted` implements V!Chosen. *)
+
 EXTENDS Naturals, FiniteSets, TLC
 
 CONSTANTS
@@ -26,11 +29,12 @@ Init ==
 ---------------------------------------------------------------------------------
 (* Proposers. Each ballot belongs to one of them, who uses it once. *)
 
+(* Code: `Proposer::new`. *)
 Prepare(b) ==
     /\ messages' = messages \cup {[kind |-> "prepare", ballot |-> b]}
     /\ UNCHANGED <<promised, accepted>>
 
-(* The values that a proposer may propose after these promises. *)
+(* The values that a proposer may propose after these promises. Code: `choose`. *)
 Allowed(promises) ==
     LET seen == {m.accepted : m \in promises} \ {Nothing}
     IN  IF seen = {} \/ Fault = "ignore-accepted" THEN Values
@@ -39,6 +43,7 @@ Allowed(promises) ==
 (* Acceptors whose promises are enough. There may be more than necessary. *)
 Enough == {heard \in SUBSET Acceptors : \E quorum \in Promising : quorum \subseteq heard}
 
+(* Code: `Proposer::on_promise`. *)
 Propose(b) ==
     /\ Sent("accept", b) = {} \/ Fault = "reuse-ballot"
     /\ \E heard \in IF Fault = "no-quorum" THEN {{a} : a \in Acceptors} ELSE Enough :
@@ -51,12 +56,14 @@ Propose(b) ==
 ---------------------------------------------------------------------------------
 (* Acceptors. *)
 
+(* Code: `Acceptor::prepare`. *)
 Promise(a, b) ==
     /\ Sent("prepare", b) # {} /\ b >= promised[a]
     /\ promised' = [promised EXCEPT ![a] = b]
     /\ messages' = messages \cup {[kind |-> "promise", from |-> a, ballot |-> b, accepted |-> accepted[a]]}
     /\ UNCHANGED accepted
 
+(* Code: `Acceptor::accept`. *)
 Accept(a, b) ==
     /\ b >= promised[a] \/ Fault = "accept-anyway"
     /\ \E m \in Sent("accept", b) :

@@ -31,12 +31,14 @@ vars == <<usedIn, latest, version, promised, accepted, promises, proposed, votes
 Acceptors == Old \cup New
 Members(v) == CASE v = 1 -> Old [] v = 2 -> Acceptors [] v = 3 -> New
 IsMajority(some, all) == Cardinality(some \cap all) * 2 > Cardinality(all)
+(* Code: `View::verdict`. *)
 MayPropose(some, v) == IsMajority(some, IF v = 3 \/ (v = 2 /\ Fault = "prepare-first") THEN New ELSE Old)
+(* Code: `View::verdict`. *)
 IsChosen(b) ==
     /\ usedIn[b] <= 2 => IsMajority(votes[b], Old)
     /\ usedIn[b] >= (IF Fault = "accept-late" THEN 3 ELSE 2) => IsMajority(votes[b], New)
 
-(* New acceptors haven't heard of earlier ballots. So a later version wins, even with a lower ballot. *)
+(* New acceptors haven't heard of earlier ballots. So a later version wins, even with a lower ballot. Code: `Round::on_answer`. *)
 Rank(b) == IF b = 0 THEN 0 ELSE usedIn[b] * Cardinality(Ballots) + b
 Value(b) == IF b = 0 THEN <<>> ELSE CHOOSE value \in proposed[b] : TRUE
 
@@ -47,18 +49,20 @@ Init ==
     /\ absent = {}
 
 ---------------------------------------------------------------------------------
-(* An acceptor that hears of a version ignores all earlier ones from then on. *)
+(* An acceptor that hears of a version ignores all earlier ones from then on. Code: `Registers::on_message`, `install`. *)
 Hears(a, v) ==
     /\ v <= latest /\ a \in Members(v)
     /\ v >= version[a] \/ Fault = "old-version"
     /\ version' = [version EXCEPT ![a] = v]
 
+(* Code: `Registers::answer`. *)
 Promise(a, b) ==
     /\ Hears(a, usedIn[b]) /\ b > promised[a] /\ proposed[b] = {}
     /\ promised' = [promised EXCEPT ![a] = b]
     /\ promises' = [promises EXCEPT ![b] = @ \cup {<<a, accepted[a]>>}]
     /\ UNCHANGED <<usedIn, latest, accepted, proposed, votes, absent>>
 
+(* Code: `Round::on_answer`. *)
 Propose(b) ==
     /\ MayPropose({p[1] : p \in promises[b]}, usedIn[b])
     /\ \E p \in promises[b] :
@@ -73,13 +77,16 @@ Vote(a, b) ==
     /\ votes' = [votes EXCEPT ![b] = @ \cup {a}]
     /\ UNCHANGED <<usedIn, latest, promises, proposed>>
 
+(* Code: `Registers::answer`. *)
 Accept(a, b) == Vote(a, b) /\ UNCHANGED absent
 
+(* Code: `Registers::on_deleted`, `forget`. *)
 Forget(a, b) ==
     /\ b \in Deletes /\ accepted[a] = b /\ votes[b] = Members(usedIn[b])
     /\ accepted' = [accepted EXCEPT ![a] = 0]
     /\ UNCHANGED <<usedIn, latest, version, promised, promises, proposed, votes, absent>>
 
+(* Code: `Scan::visit`. *)
 List(a) ==
     /\ latest = 2 /\ a \in Old /\ Hears(a, 2)
     /\ accepted[a] = 0 \/ (Fault = "omit-rewritten" /\ accepted[a] # 0 /\ usedIn[accepted[a]] = 2)
@@ -87,14 +94,16 @@ List(a) ==
     /\ UNCHANGED <<usedIn, latest, promised, accepted, promises, proposed, votes>>
 
 (* An acceptor that gets its first value in version 2 leaves the register out of all its lists. So registers that are created during the change
-   don't prolong it. It must not leave out one that it has merely written again: the new value may never be chosen. *)
+   don't prolong it. It must not leave out one that it has merely written again: the new value may never be chosen. Code: `Scan::visit`. *)
 Create(a, b) ==
     /\ latest = 2 /\ a \in Old /\ usedIn[b] = 2 /\ accepted[a] = 0
     /\ Vote(a, b) /\ absent' = absent \cup {a}
 
-(* Any ballot of version 2 copies the register. If a quorum doesn't have the register, there is nothing to copy. *)
+(* Any ballot of version 2 copies the register. If a quorum doesn't have the register, there is nothing to copy.
+   Code: `Registers::copy_next`. *)
 IsCopied == IsMajority(absent, Old) \/ \E b \in Ballots : usedIn[b] = 2 /\ IsChosen(b)
 
+(* Code: `Registers::advance`. *)
 Advance ==
     /\ latest = 1 \/ (latest = 2 /\ (IsCopied \/ Fault = "no-copy"))
     /\ latest' = latest + 1 /\ absent' = {}

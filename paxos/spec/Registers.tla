@@ -32,6 +32,7 @@ Init ==
 ---------------------------------------------------------------------------------
 (* Proposers. Each ballot is used once. *)
 
+(* Code: `Round::on_answer`. *)
 Prepare(b) ==
     /\ messages' = messages \cup {[kind |-> "prepare", ballot |-> b]}
     /\ UNCHANGED <<promised, accepted>>
@@ -41,7 +42,7 @@ Ask(b, value) ==
     /\ messages' = messages \cup {[kind |-> "accept", ballot |-> b, value |-> Changed(value, b)]}
     /\ UNCHANGED <<promised, accepted>>
 
-(* A quorum has promised. The proposer changes the latest value. *)
+(* A quorum has promised. The proposer changes the latest value. Code: `Round::on_answer`. *)
 Propose(b) ==
     \E quorum \in Quorums :
         LET promises == {m \in Sent("promise", b) : m.from \in quorum}
@@ -50,7 +51,8 @@ Propose(b) ==
                 /\ \A m \in promises : m.accepted[1] <= latest.accepted[1]
                 /\ Ask(b, latest.accepted[2])
 
-(* A quorum has accepted the last change of this proposer, and has promised its next ballot with that. So it can go on at once. *)
+(* A quorum has accepted the last change of this proposer, and has promised its next ballot with that. So it can go on at once.
+   Code: the ballots in `Registers::ready`. *)
 ProposeAgain(b) ==
     /\ Next[b] # 0
     /\ \E quorum \in Quorums :
@@ -60,12 +62,14 @@ ProposeAgain(b) ==
 ---------------------------------------------------------------------------------
 (* Acceptors. *)
 
+(* Code: `Registers::answer`. *)
 Promise(a, b) ==
     /\ Sent("prepare", b) # {} /\ b > promised[a]
     /\ promised' = [promised EXCEPT ![a] = b]
     /\ messages' = messages \cup {[kind |-> "promise", from |-> a, ballot |-> b, accepted |-> accepted[a]]}
     /\ UNCHANGED accepted
 
+(* Code: `Registers::answer`. *)
 Accept(a, b) ==
     /\ b >= promised[a]
     /\ \E m \in Sent("accept", b) :
@@ -73,7 +77,7 @@ Accept(a, b) ==
         /\ messages' = messages \cup {[kind |-> "accepted", from |-> a, ballot |-> b, value |-> m.value]}
     /\ promised' = [promised EXCEPT ![a] = IF Fault = "next-without-promise" THEN b ELSE Max(b, Next[b])]
 
-(* Everybody has accepted a deletion, so the acceptor frees the space. It keeps its promise. *)
+(* Everybody has accepted a deletion, so the acceptor frees the space. It keeps its promise. Code: `Registers::on_deleted`, `forget`. *)
 Forget(a, b) ==
     /\ b \in Deletes /\ accepted[a] = <<b, <<>>>>
     /\ LET has == {m.from : m \in Sent("accepted", b)}

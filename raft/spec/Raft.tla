@@ -4,7 +4,7 @@
 
    One step is one input to one server and everything that follows from it, just as in the code: a call of
    `Machine::step` and what a host does with its effects. Operators are named after the functions they specify;
-   README.md has a table.
+   a comment names the function where the names differ.
 
    With Exact = TRUE, the module says precisely which messages are sent, so the real code must reach the same states.
    With Exact = FALSE, a leader may send at any time what its log and commit index justify, and leases may withhold
@@ -92,6 +92,7 @@ LastAtMost(log, index, term) == PositionAt(log, Cardinality({i \in 1..Min(index,
 Least(set, otherwise) == IF set = {} THEN otherwise ELSE CHOOSE x \in set : \A y \in set : x <= y
 Greatest(set, otherwise) == IF set = {} THEN otherwise ELSE CHOOSE x \in set : \A y \in set : y <= x
 
+(* Code: `Majority` in transport/src/quorum.rs. *)
 Quorum(set) == Halves # {} /\ \A half \in Halves : 2 * Cardinality(set \cap half) > Cardinality(half)
 Lost(yes, no) == ~Quorum(Servers \ (no \ yes))
 
@@ -105,7 +106,9 @@ Fresh(image) ==
     [role |-> "Follower", term |-> image.term, vote |-> image.vote, log |-> image.log, commit |-> 0, leader |-> 0,
      yes |-> {}, no |-> {}, match |-> Nobody, next |-> Nobody, flow |-> Probing]
 
+(* Code: `write`, `write_ballot`, `append`, `truncate`. *)
 Image(s) == [term |-> s.term, vote |-> s.vote, log |-> s.log]
+(* Code: `write`, `write_ballot`, `append`, `truncate`. *)
 Written(d, s) == IF Image(s) = d[Len(d)] THEN d ELSE Append(d, Image(s))
 
 (* What a disk holds after a crash, if its durable image was this one. *)
@@ -114,6 +117,7 @@ Recovered(image) == image
 (* How much of the current log a crash cannot take away: the part that all images share. *)
 Shared(log, d) ==
     Least({k \in 1..Len(log) : \E i \in 1..Len(d) : Len(d[i].log) < k \/ d[i].log[k] # log[k]}, Len(log) + 1) - 1
+(* Code: the field `persisted`. *)
 Persisted(d) == Shared(d[Len(d)].log, d)
 
 (* How many writes must be synced until the current term and vote are durable. *)
@@ -357,7 +361,8 @@ Justified(n, s, m) ==
                 /\ \A i \in 1..Len(m.entries) : m.entries[i] = s.log[after + i]
        \/ m.kind = "Heartbeat" /\ m.commit <= Min(s.commit, s.match[m.to])
 
-(* Messages enter the network, except for any that are lost. Those that are not must fit. *)
+(* Messages enter the network, except for any that are lost. Those that are not must fit.
+   Code: `Host`; in explorations, transport/sim/src/explorer/cluster. *)
 Enter(base, list, n, s) ==
     IF Exact
     THEN \E chosen \in IF Loss THEN SUBSET (1..Len(list)) ELSE {1..Len(list)} :
@@ -370,6 +375,7 @@ Enter(base, list, n, s) ==
 
 (* Separates the messages that leave now from those that wait for the disk. *)
 RECURSIVE Sorted(_, _, _, _, _)
+(* Code: `Host`; in explorations, transport/sim/src/explorer/cluster. *)
 Sorted(images, sends, at, now, later) ==
     IF at > Len(sends) THEN [images |-> images, now |-> now, later |-> later]
     ELSE LET writes == WritesBefore(images, sends[at].after)
@@ -379,7 +385,7 @@ Sorted(images, sends, at, now, later) ==
 
 (* Server n takes a step with this outcome. Before it, `base` is the network without the received message, `d` is the
    disk, and `waits` are the messages that wait for it. `released` are those that a sync has just released. (`\E x \in
-   {e}` makes the checker evaluate e only once.) *)
+   {e}` makes the checker evaluate e only once.) Code: `Host`; in explorations, transport/sim/src/explorer/cluster. *)
 CarryOut(n, outcome, base, d, waits, released) ==
     \E s \in {outcome.s} :
     \E sorted \in {Sorted(Written(d, s), outcome.sends, 1, released, waits)} :
@@ -402,19 +408,21 @@ Campaign(n) ==
 
 Withholds == IF Exact THEN {FALSE} ELSE {FALSE, TRUE}
 
+(* Code: `on_message`. *)
 Receive(m) ==
     /\ \E withheld \in Withholds :
        \E outcome \in {Received(m.to, node[m.to], disk[m.to], m, withheld)} :
        \E base \in {Without(net, m)} : CarryOut(m.to, outcome, base, disk[m.to], sealed[m.to], <<>>)
     /\ UNCHANGED spent
 
-(* The network delivers a message and keeps it. *)
+(* The network delivers a message and keeps it. Code: `on_message`. *)
 Duplicate(m) ==
     /\ spent.duplicates < Duplicates
     /\ \E outcome \in {Received(m.to, node[m.to], disk[m.to], m, FALSE)} :
            CarryOut(m.to, outcome, net, disk[m.to], sealed[m.to], <<>>)
     /\ Spend("duplicates")
 
+(* Code: `on_propose`. *)
 Propose(n) ==
     /\ node[n].role = "Leader" /\ Len(node[n].log) < MaxLog /\ spent.proposals < Proposals
     /\ \E s \in {[node[n] EXCEPT !.log = Append(@, Entry(node[n].term, n))]} :
@@ -434,6 +442,7 @@ OnLeaderWake(n, s) ==
         appends == Replicate(n, [s EXCEPT !.next = next, !.flow = flow])
     IN Outcome(appends.s, beats \o appends.sends)
 
+(* Code: `on_leader_wake`, after two heartbeat intervals. *)
 Interval(n) ==
     /\ node[n].role = "Leader" /\ Exact
     /\ IF Endless THEN net = Empty /\ \A p \in Servers : Len(disk[p]) = 1 ELSE spent.intervals < Intervals
@@ -450,7 +459,8 @@ Shifted(bag, elements, k) ==
     [y \in {[after |-> x.after - k, message |-> x.message] : x \in elements} |->
         bag[[after |-> y.after + k, message |-> y.message]]]
 
-(* A sync ends and makes k more writes durable. Messages that waited for them leave, and the server is told. *)
+(* A sync ends and makes k more writes durable. Messages that waited for them leave, and the server is told.
+   Code: `on_persisted`; `Host` releases the messages that waited. *)
 Persist(n, k) ==
     /\ k \in 1..(Len(disk[n]) - 1)
     /\ \E d \in {SubSeq(disk[n], k + 1, Len(disk[n]))} :
@@ -460,7 +470,7 @@ Persist(n, k) ==
     /\ UNCHANGED spent
 
 (* A server loses power. The disk keeps its durable image and the first k - 1 unsynced writes. The server restarts at
-   once: a long outage is the same as hearing nothing for a long time. *)
+   once: a long outage is the same as hearing nothing for a long time. Code: `Raft::new`. *)
 Crash(n, k) ==
     /\ spent.crashes < Crashes
     /\ k \in 1..Len(disk[n])
@@ -487,19 +497,22 @@ Quiet(n) ==
                  CarryOut(n, Outcome(node[n], <<Question(n, node[n])>>), net, d, sealed[n], <<>>)
     /\ UNCHANGED spent
 
-(* A leader that hears from no quorum steps down (thesis, section 6.2). *)
+(* A leader that hears from no quorum steps down (thesis, section 6.2).
+   Code: leases and check-quorum, in `on_leader_wake` and `on_message`. *)
 Resign(n) ==
     /\ ~Exact /\ node[n].role = "Leader"
     /\ CarryOut(n, Silent(BecomeFollower(node[n], node[n].term, 0)), net, disk[n], sealed[n], <<>>)
     /\ UNCHANGED spent
 
-(* A server that hears from a leader ignores a request for its vote in a later term (thesis, section 4.2.3). *)
+(* A server that hears from a leader ignores a request for its vote in a later term (thesis, section 4.2.3).
+   Code: leases and check-quorum, in `on_leader_wake` and `on_message`. *)
 Ignore(m) ==
     /\ ~Exact /\ m.kind = "Vote" /\ m.term > node[m.to].term
     /\ CarryOut(m.to, Silent(node[m.to]), Without(net, m), disk[m.to], sealed[m.to], <<>>)
     /\ UNCHANGED spent
 
-(* After the leader's process has ended, a server gives up its own pre-vote for that of a better candidate. *)
+(* After the leader's process has ended, a server gives up its own pre-vote for that of a better candidate.
+   Code: fast failover, in `on_pre_vote`. *)
 StandBack(m) ==
     /\ ~Exact /\ m.kind = "PreVote" /\ node[m.to].role = "PreCandidate"
     /\ \E s \in {BecomeFollower(node[m.to], node[m.to].term, 0)} :
@@ -513,6 +526,7 @@ StandBack(m) ==
 Purged(at) == [i \in 1..at[2] |-> Entry(IF i = at[2] THEN at[1] ELSE 0, 0)]
 Covers(s, at) == at[2] <= s.commit \/ (at[2] <= Len(s.log) /\ TermAt(s.log, at[2]) = at[1])
 Restored(s, at) == IF Covers(s, at) THEN s ELSE [BecomeFollower(s, s.term, 0) EXCEPT !.log = Purged(at)]
+(* Code: `on_snapshot_stored`. *)
 StoreSnapshot(n, at) ==
     /\ ~Exact
     /\ \E s \in {[Restored(node[n], at) EXCEPT !.commit = Max(@, at[2])]} :
@@ -522,7 +536,7 @@ StoreSnapshot(n, at) ==
               CarryOut(n, Outcome(s, sends), net, d, sealed[n], <<>>)
     /\ UNCHANGED spent
 
-(* Several entries are proposed at once. *)
+(* Several entries are proposed at once. Code: `on_propose`. *)
 ProposeMany(n, count) ==
     /\ ~Exact /\ node[n].role = "Leader"
     /\ \E s \in {[node[n] EXCEPT !.log = @ \o [i \in 1..count |-> Entry(node[n].term, n)]]} :

@@ -4,6 +4,10 @@
    Only the first host creates a cluster, after a double collect: two consecutive rounds of probes in which all hosts
    answer Empty with the same store ids. All disks were empty between these rounds. The second round also makes each
    host discard its own round, so no answer from before that moment can bring an earlier cluster back. *)
+
+(* An election or a change of members is one step. After the loss of a majority, the hosts may wait for an
+   operator. *)
+
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS N,     \* the length of the peer list

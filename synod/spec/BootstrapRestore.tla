@@ -5,6 +5,10 @@
    A host first announces that it contends, and then probes its peers. So of two contenders, at least one sees the other.
    A second round finds a host that has joined another cluster during the first one. A stopped member of a cluster with
    several nodes never starts again. *)
+
+(* Assumptions: no node runs where a connection is refused, and the old cluster doesn't stop by the rule of
+   Rivalry. *)
+
 EXTENDS Naturals
 
 CONSTANT N  \* the length of the peer list

@@ -4,6 +4,10 @@
    so no two of their hosts may ever connect.
 
    A host counts its progress, and a peer refuses it if that is below what the peer remembers. *)
+
+(* Assumption: all hosts have met before a restore is repeated with the same token. As with a copy of a data
+   directory, a peer refuses only a node that it knows. *)
+
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS N, MaxRestores, MaxSteps

@@ -8,6 +8,9 @@
    A group's own protocol is left out: a membership change is one step that needs a majority of running voters. So it
    makes no difference here that a founder starts with the founding configuration, and any other replica with none.
    Groups are independent, so there is one name, which is created again after it was deleted. *)
+
+(* A deleted group can commit until a majority sees the deletion. *)
+
 EXTENDS Naturals, Sequences, FiniteSets
 
 CONSTANTS N,         \* the number of nodes

@@ -3,6 +3,9 @@
 
    It waits until a quorum of intact voters confirms a leader, records a join, sets its files aside, and replaces its
    former self under a new identity. The protocol is one slot of a log, with atomic elections and changes of members. *)
+
+(* Assumption: all damage is detected. *)
+
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS N,        \* hosts, which all vote

@@ -6,6 +6,10 @@
    A partition is any choice of the nodes that answer. A node may have missed its cluster's latest change of the
    members. With MayMissSeveral it may have missed more. Then it can take a trial on a removed host for a takeover,
    because nothing that it reaches differs, and its cluster undoes that stop. *)
+
+(* Assumptions: the clocks of the restored hosts are correct, a first start asks all nodes in one step, and no
+   beacon is late. There are no cluster names and no uncommitted configurations. *)
+
 EXTENDS Integers, FiniteSets
 
 CONSTANTS N, MaxRestores, MaxChanges,

@@ -11,6 +11,10 @@
 (*                                                                                                                 *)
 (* The log is that of any protocol with matching prefixes: an election keeps the committed entries, and any number *)
 (* of the others. Monotonic clocks have no common origin and start again with a process. Wall clocks are arbitrary.*)
+
+(* There is one timer, no clock drift and no `synodctl reset-time`. Only tests and simulations check that a
+   timer does fire. *)
+
 EXTENDS Integers, Sequences
 
 CONSTANTS Nodes, MaxTime, MaxLog, Delay

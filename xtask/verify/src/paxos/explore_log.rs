@@ -2,7 +2,11 @@
 //!
 //! A running node has much more state than the specification, so their states can't be counted side by side. Here, a state only contains the
 //! variables of the specification. Each step starts nodes from these, gives them inputs, and keeps what they store and answer.
-//! `paxos/spec/README.md` says which parts are real code.
+//!
+//! The nodes compare ballots, elect, choose and merge logs, and count acknowledgements. This module plays the
+//! disk, builds the requests, tries each candidate with each set of promises, and drops a step that reports a
+//! gap. It sends adopted entries as a leader would, because the specification lets more nodes copy than the
+//! code does. `log_cluster` explores whole nodes, but its states can't be compared with TLC's.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::error::Error;

@@ -7,7 +7,13 @@
 //! 2. `behavior` keeps the state of the specification, and turns each durable write, message and decision into actions.
 //! 3. `step` shortens the logs of an action, and lets [`crate::refine`] evaluate the module.
 //!
-//! `paxos/spec/README.md` lists the actions, and what isn't compared.
+//! A stored ballot is a `Promise` or a `LatePromise`, a sent promise a `SendPromise`, a won election a
+//! `Lead`, and a higher commit index a `Learn`. Each entry that a leader appends is a `Propose`. Each entry
+//! that a node stores, installs with a snapshot or first acknowledges is an `Accept`, or an `Adopt` while the
+//! ballot has no leader. Other steps may only purge the log, and a node must restart with exactly its durable
+//! writes. The variable `log` includes purged entries.
+//!
+//! `paxos/spec/README.md` says what isn't compared.
 
 mod behavior;
 mod log;
