@@ -3,6 +3,9 @@
 //! cargo-mutants does the work, on copies of the sources. It first runs the quick tests of the package. Changes that these
 //! miss are tried again with slower tests. What is still missed must be listed in `docs/reports/mutants-NAME.txt`, with the
 //! reason why it isn't a gap in the tests.
+//!
+//! For `raft`, that includes the replication code that it shares with Multi-Paxos. Mutants that don't compile
+//! don't count, and neither does code that only serves traces and model checking.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,6 +1,12 @@
 //! Sends the same seeded requests to three nodes and to a real etcd, and compares all that they answer.
 //!
 //! A gRPC response must also encode to the same bytes after it is decoded, so that a field that our definitions lack can't go unnoticed.
+//!
+//! These aren't compared, because they depend on chance or on timing: ids of clusters and members, terms,
+//! hashes, lease ids that the server chooses, the order of leases and of their keys, the remaining TTL, and
+//! how events are grouped into responses. The package's README lists the intended differences. A watcher gets
+//! no progress before its start revision, because a client that resumed from there would get events from
+//! before its start. Later versions of etcd withhold that progress too.
 
 mod auth;
 mod backlog;

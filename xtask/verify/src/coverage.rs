@@ -2,6 +2,8 @@
 //!
 //! A simulation proves little about a change of leaders if the leader never changes. So the checkers of a protocol list the
 //! events that matter and record which of them occurred.
+//!
+//! With 200 seeds or more, `sim raft` fails if one of them never did.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,8 @@
 //! Measures etcd and synod-etcd in alternating rounds, and judges the medians.
+//!
+//! Each round has three new nodes on loopback without TLS, on the same disk, and all calls go to the leader.
+//! Both servers sync each write on a quorum. `cases` has the workloads and their goals. Memory is the largest
+//! resident set of any node, and watch latency is the time from a put to its event.
 
 use anyhow::{Context as _, Result, ensure};
 use synod_etcd_check::cluster::Server;

@@ -6,6 +6,10 @@
 //! | faults | `nemesis` schedules each `kind`; `faults` are those that pass, `stalls` those during which writes must resume, and `accidents` those that lose data or members |
 //! | with `--operator` | `maintenance` schedules the procedures of the `operator`, who sees the cluster only through a `site`; a `disaster` costs groups their majority |
 //! | result | `checks`, `report` |
+//!
+//! At most one node lacks its data at a time. A node may exit by itself only if its disk fails, or if its
+//! data is damaged, wiped or a copy. `--plant NAME` plants a fault that the checks must find;
+//! `hasty-operator` needs `--procedures replace`.
 
 mod accidents;
 mod args;

@@ -1,4 +1,7 @@
 //! `cargo xtask torture links`: a node catches up over a slow link. Each row has a cluster in a sandbox of its own.
+//!
+//! It counts the bytes that the switch sends to the node, with all headers and TCP's own retransmissions. A
+//! row fails if those exceed `GOAL`, if there is an election, or after twice the ideal time plus 40 s.
 
 mod measure;
 mod row;

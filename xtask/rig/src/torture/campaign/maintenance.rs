@@ -2,6 +2,9 @@
 //!
 //! A round has one or two procedures, and then the cluster must become healthy. No check runs between the two, so only the probes and
 //! `synodctl` keep the operator from going on too early. A round may begin with an accident that the operator isn't told about.
+//!
+//! Faults strike during the first 15 s of each step, and the step must then succeed within a minute. The
+//! clients stop before a restore or a recovery, so even those procedures must not lose an acknowledged write.
 
 use std::thread::{JoinHandle, sleep, spawn};
 use std::time::Duration;
