@@ -111,7 +111,7 @@ pub use {
 
 /// Tests the examples on these pages.
 #[cfg(all(doctest, unix, feature = "paxos"))]
-#[doc = concat!(include_str!("../../docs/compose.md"), include_str!("../../docs/groups.md"), include_str!("../../docs/applications.md"))]
+#[doc = concat!(include_str!("../../docs/groups.md"), include_str!("../../docs/applications.md"))]
 struct Compose;
 
 #[cfg(all(doctest, feature = "tls"))]

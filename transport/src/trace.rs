@@ -2,7 +2,7 @@
 //!
 //! When a run fails, you want to know why. A [`Recorder`] receives each step of a [`Host`](crate::host::Host) as a group of
 //! events: the input, its effects, and finally `Ready` with the machine's state. That is enough to draw the run and to check
-//! it against a specification. `docs/trace.md` lists all events and fields.
+//! it against a specification. `docs/trace.md` explains the events.
 //!
 //! Events need the feature `host`. With the feature `trace`, `Ndjson` writes them as lines of JSON, `read` reads them back, and
 //! `groups` puts the events of each step together.

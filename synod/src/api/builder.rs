@@ -27,7 +27,7 @@ use crate::storage::directory::Recovered;
 use crate::storage::recovery::RecoveryOptions;
 use crate::storage::{Storage, StoreContext};
 
-/// A node that is about to start; see [`Node::builder`]. `docs/compose.md` shows how to replace each part.
+/// A node that is about to start; see [`Node::builder`]. `docs/node-parts.md` shows how to replace each part.
 #[must_use = "a node runs only after `start`"]
 pub struct NodeBuilder<A> {
     app: A,

@@ -1,6 +1,6 @@
 //! The time that a node writes to the logs of the groups that it leads.
 //!
-//! That time never goes back, so one reading that is far ahead would stay for good. A node therefore uses its own wall clock only as far as the
+//! Only an operator can set that time back, so one reading that is far ahead would stay. A node therefore uses its own wall clock only as far as the
 //! clock of another voter confirms it. It learns of those from its [probes](super::probe), and advances them with its monotonic clock.
 
 use std::collections::BTreeMap;

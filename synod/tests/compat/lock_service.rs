@@ -1,4 +1,4 @@
-//! A client of locks against an imitation of a lock service of release 9fda05c, which speaks version 1 of `docs/rpc.md`.
+//! A client of locks against an imitation of a lock service of release 9fda05c, which speaks version 1 of the protocol (`src/net/rpc/compat.rs`).
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! A client that speaks the wire format of `docs/rpc.md` by hand, and so can send what no real one would.
+//! A client that speaks the wire format of `src/net/rpc/wire.rs` by hand, and so can send what no real one would.
 
 use std::io;
 

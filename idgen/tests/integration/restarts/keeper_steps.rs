@@ -61,7 +61,7 @@ fn idgen_p06_a_restart_starts_at_the_ceiling_and_tells_how_far_ahead_it_is() {
     assert!(after > before);
 }
 
-/// These figures are in the README.
+/// These figures are in the docs of the module `keeper`.
 #[test]
 fn idgen_p06_while_ids_are_far_ahead_the_ceiling_doubles_each_time() {
     let wall = |ms| wall::from_fn(move || Duration::from_millis(ms));
