@@ -7,13 +7,22 @@ use super::{Line, ReadError};
 /// The lines of a step have the same `at`. Several steps can share a time, so rely on the order of the lines.
 /// Inputs and effects have the names and fields of the machine's `Input`, `Write` and `Event`, except that a
 /// message is `Receive…` or `Send…`, `Role` is `Become…`, `Accepted` is `Replicate`, and `Refused` is
-/// `Refuse`. `Commit` says that entries up to `index` are committed and durable on this node.
+/// `Refuse`. `Commit` says that entries up to `index` are committed and durable on this node. `Persisted`
+/// says that the writes up to `through` are durable. `Snapshot` says that `stored` of the `len` bytes of the
+/// snapshot at `through` are stored.
 ///
 /// A message that must wait for a write appears as `Seal`, and later as `Send…` with the same `seal`, in the
-/// step that reports that write as `Persisted`. Writes and seals are numbered from 1 at every start.
+/// step that reports that write as `Persisted`. `Seal` names the write in `after`, and the later event in
+/// `sends`. Writes and seals are numbered from 1 at every start. Seals open in order, and a crash discards
+/// them.
 ///
-/// The trace of an exploration counts steps in `at`, has inputs of its own, records each message as `Send` or
-/// `Lost`, and ends with `Broken`. It can't be validated against a specification.
+/// `Become…` has the `term` and the `leader` at the end of the step. The `append` of a `Write` has the
+/// preceding position `after`, the `runs`, and a `body`: `Blank`, `Proposed`, `Received` or `Configuration`.
+/// Its `hard_state` has the protocol's fields, or else hexadecimal bytes.
+///
+/// The trace of an exploration counts steps in `at`. Its inputs are `Timeout`, `Interval`, `Propose`, `Read`,
+/// `Persist`, `Receive` and `Crash`. It records each message as `Send` or `Lost`, ends with `Broken`, and
+/// can't be validated against a specification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LineGroup {
     /// A step of one node. Its lines follow each other without lines of other nodes in between.
@@ -30,7 +39,9 @@ pub enum LineGroup {
     },
     /// A line outside of steps, such as the start of a node, an unreadable frame or a simulated fault.
     /// `Failed` can also stand alone. Each operation of a simulated client has one `Invoke` and at most one
-    /// `Complete`, both at the node that was asked, which sees the `operation` as its `tag`.
+    /// `Complete`, both at the node that was asked, which sees the `operation` as its `tag`. A simulation
+    /// numbers operations from 0 across all clients, and records them even if that node is down. The `index`
+    /// of a `Complete` is the one at which the operation was applied or read.
     Alone(Line),
 }
 
