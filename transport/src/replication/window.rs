@@ -6,8 +6,6 @@
 //!
 //! The number of messages in flight is limited too. A longer link holds more, so that limit follows the shortest
 //! recent round trip, which a queue doesn't lengthen.
-//!
-//! If a message gets lost on such a longer link, the limit is halved until the peer has been away.
 
 use core::time::Duration;
 
