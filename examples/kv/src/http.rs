@@ -17,10 +17,10 @@
 //!
 //! # Sessions
 //!
-//! `POST /session` opens a session and returns its id, such as `{"client":9}`. With TLS, that needs the role
-//! `peer`. A write with that id in `X-Client-Id` needs a higher `X-Request-Id` than the session's previous
-//! write, and a retry with the same one takes effect only once. Both headers must be numbers, or the write
-//! gets 400. `X-Request-Id` alone is ignored, so a proxy may add it.
+//! `POST /session` opens a session and returns its id, such as `{"client":9}`. A write with that id in
+//! `X-Client-Id` needs a higher `X-Request-Id` than the session's previous write, and a retry with the same
+//! one takes effect only once. Both headers must be numbers, or the write gets 400. `X-Request-Id` alone is
+//! ignored, so a proxy may add it. With TLS, opening or using a session needs the role `peer`.
 //!
 //! After 409 `superseded`, the outcome is unknown, because the session has already run a later request. After
 //! 410 `session-expired`, open a new session. The outcome is then unknown only if the write was a retry.

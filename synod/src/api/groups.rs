@@ -13,8 +13,8 @@
 //!   replica. [`GroupOptions::max_moves`] counts neither groups without a quorum nor moves that have made no
 //!   progress for 30 election timeouts. A node can be removed only if a moving group can do without it in
 //!   both its current and its next voters.
-//! - **Leaders** are evened out only among nodes of the same [priority](crate::NodeOptions::leader_priority).
-//!   A learner of the default group can lead the groups in which its replica votes.
+//! - **Leaders** are evened out only among nodes that are equally preferred: see
+//!   `docs/configuration.md`. A learner of the default group can lead the groups in which its replica votes.
 //! - **Threads:** [`Node::stop`](crate::Node::stop) waits for groups that hang. A comparison of states
 //!   briefly takes a thread beyond [`GroupOptions::threads`].
 //! - **Scale:** each node holds the whole catalog and connects to all others, and one leader plans all moves.

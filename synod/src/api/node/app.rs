@@ -173,9 +173,10 @@ impl<A: App> Node<Replica<A>> {
 
     /// Whether this node's state was found to differ from that of a leader; see [`NodeOptions::compare_every`](crate::NodeOptions::compare_every).
     ///
-    /// A replica that a majority outvotes is rebuilt from the leader's state, and a restart doesn't spare it.
-    /// Once `damaged` holds 16 incidents, the wrong state is kept only if no incident has a state of that
-    /// replica. `docs/applications.md` lists the differences that are only reported. In detail:
+    /// A replica that a majority outvotes is rebuilt from the leader's state, even if its node restarts.
+    /// The node keeps the wrong state in its directory `damaged`. Once that holds 16 incidents, the node does
+    /// so only if no incident has a state of that replica. `docs/applications.md` lists the differences that
+    /// are only reported. In detail:
     ///
     /// - A replica is rebuilt only once for being outvoted, even across restarts. With SQLite, that counts
     ///   for each table, and damage that SQLite detects is repaired every time.
