@@ -67,9 +67,10 @@ type EffectsOf<H> = Effects<Message, News<<H as ConfigurationHistory>::Configura
 /// It handles one command at a time for each register, and refuses others as [`Refusal::Busy`]. A command ends as [`News::Unknown`] if no
 /// quorum has answered for 2 s (longer for large values), or after 30 s.
 ///
-/// - Prefer a log for atomic changes of several values, for watches, and under contention. Only with majority
-///   quorums does a repeated change by the same node take one round trip.
-/// - During a reconfiguration, writes need both the old and the new members until all registers are copied.
+/// - Prefer a log for atomic changes of several values, for watches, and under contention. With majority
+///   quorums, the node that last changed a register can change it again in one round trip.
+/// - To change the members, start the nodes with a `History` of `synod-membership`, and send any member
+///   [`Command::Reconfigure`]. Writes need both the old and the new members until all registers are copied.
 /// - A node that has lost its disk must return with a new id and `History::joining`. This crate can't always
 ///   tell a wiped node from a first start; the crate `synod` can.
 /// - A deletion frees a register once all members have accepted it. If a member is down, the others keep the

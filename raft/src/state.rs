@@ -44,8 +44,9 @@ pub(crate) type EffectsOf<H> = Effects<MessageOf<H>, NewsOf<H>>;
 /// # Reads
 /// With leases, a driver of your own must read the time after a request has arrived.
 ///
-/// A restarted follower stores a counter before its first read, unless its term or vote has changed. So with
-/// a full disk it can't read, unless you call `ReplicatedLog::trust_seed`.
+/// An answer from before a restart never confirms a read. For that, a restarted follower stores a counter
+/// before its first read, unless its term or vote has changed. So with a full disk it can't read, unless you
+/// call `ReplicatedLog::trust_seed`.
 ///
 /// # Membership changes
 /// If a change replaces the leader, the former leader answers `News::Changed` once its successor has
@@ -149,8 +150,9 @@ impl<H: ConfigurationHistory> Raft<H> {
     /// Creates a node from its settings and the contents of its store.
     ///
     /// To restart a node, pass the summary of the reopened log and the same founders as at the first start,
-    /// and give the driver the same snapshot store. An edited list of founders goes unnoticed with `Static`,
-    /// and otherwise until the log is first purged (with `with_snapshot`, until the first snapshot).
+    /// and give the driver the same snapshot store. `Static` members are in no message and not in the log, so
+    /// an edited list goes unnoticed. With a `History`, an edit goes unnoticed if it was made before the log
+    /// was first purged (with `with_snapshot`, before the first snapshot).
     ///
     /// With a `History`, a purged log may no longer contain the members. The node then doesn't campaign until
     /// the driver has reported the latest snapshot with `Host::snapshot_stored`, as Synod's drivers do.

@@ -8,7 +8,8 @@
 //! periods, or to the floor of a node with the same live values.
 //!
 //! Keeping tombstones for absent members would block new keys after every crash, because a crash looks like a
-//! partition.
+//! partition. A key that a cut-off node has updated to a version above the floor looks like a live key that
+//! only this node knows, so it can return after its tombstone was dropped.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

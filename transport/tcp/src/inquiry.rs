@@ -1,7 +1,8 @@
 //! Short connections that carry no frames. They begin with a hello whose class doesn't exist, so a node that doesn't know them refuses
 //! them, and changes nothing. After the answer come records: four numbers of 8 bytes, and their CRC-32C.
 //!
-//! The sender takes such a refusal for consent.
+//! With `TcpOptions::progress`, a claim precedes each connection. If the other node refuses a claim or a
+//! probe because it doesn't know the class, the sender takes that for consent.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 

@@ -14,9 +14,13 @@
 //!                                                ◀─ 1 = received             1
 //! ```
 //!
-//! A tag is the first half of an HMAC-SHA-256 of a label (`datagram`, `header` or `frame`), the cluster's id
-//! (16 bytes), on TCP the challenge, and the bytes before the tag, except for the header's tag. Without keys,
-//! the key is 64 zero bytes, so the tag is only a checksum.
+//! A tag is the first half of an HMAC-SHA-256 over these bytes:
+//!
+//! - For a datagram: `datagram`, the cluster's id (16 bytes), and everything before the tag.
+//! - For a TCP header: `header`, the cluster's id, the challenge and the header.
+//! - For a TCP frame: `frame`, the cluster's id, the challenge, the header and the frame.
+//!
+//! Without keys, the key is 64 zero bytes, so the tag is only a checksum.
 
 use synod_transport::ids::{ClusterId, NodeId};
 use synod_transport::net::{Class, Frame};

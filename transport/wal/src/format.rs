@@ -67,10 +67,11 @@
 //! A store removes or replaces only its own files, which it recognises by their names and magic numbers. If a
 //! foreign file, a directory or a symbolic link is in the way, the write fails and names it. The directory
 //! itself can be a link. A relative path is resolved once, when the store opens. New files get the mode 0600
-//! and new directories 0700; on Windows, their parent's ACL.
+//! and new directories 0700; on Windows, their parent's ACL. Existing ones keep theirs.
 //!
 //! On ext4 and XFS, `WalStore`, `SharedLog` and `FileSnapshotStore` shorten a file step by step after
-//! deleting it. Another program that still has the file open sees it shrink; a hard link keeps it whole.
+//! deleting it, so that the deletion doesn't hold up a log on the same device for long. Another program that
+//! still has the file open sees it shrink; a hard link keeps it whole.
 
 use synod_transport::ids::{LogIndex, Position, Term};
 use synod_transport::store::HardState;

@@ -7,7 +7,8 @@ use crate::error::WalError;
 /// time. Each segment is an open file.
 ///
 /// On disk, an entry takes 24 bytes besides its payload, and a group commit 72. On ext4 and XFS, zeros are
-/// written ahead of commits of up to 64 KiB, which doubles the bytes written.
+/// written ahead of commits of up to 64 KiB. That doubles the bytes written, but most syncs then change no
+/// metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
     /// Size of a preallocated segment file: 4 KiB to 1 GiB. A group commit that doesn't fit gets a larger segment of its own. After a smaller

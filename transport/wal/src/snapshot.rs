@@ -47,8 +47,7 @@ const SYNC_BYTES: u64 = 1 << 20;
 /// read verifies what it returns. If the disk is full, the new snapshot is abandoned with [`StoreError::Full`].
 /// After any other failed write or sync, the store rejects all further calls.
 ///
-/// A snapshot is synced after each MiB, so that it never holds up a log on the same device for long. On a
-/// full disk, the store returns `StoreError::Full` and stays usable.
+/// A snapshot is synced after each MiB, so that it never holds up a log on the same device for long.
 pub struct FileSnapshotStore {
     files: Arc<dyn Files>,
     dir: PathBuf,

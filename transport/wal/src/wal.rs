@@ -33,6 +33,9 @@ pub struct Change {
 /// The write-ahead log of one consensus group, for threads that can block. A clone is another handle to the same log. For records without
 /// terms, use a [`PlainLog`](crate::PlainLog).
 ///
+/// [`append`](Self::append) and [`submit`](Self::submit) return a [`Ticket`]. The change survives a crash
+/// once [`sync`](Self::sync) has returned for that ticket.
+///
 /// The log has no thread of its own. The first thread that calls [`Wal::sync`] syncs for everyone who has submitted by
 /// then, while the others sleep.
 #[derive(Debug, Clone)]
