@@ -2,9 +2,6 @@
 //!
 //! Clients such as etcd3gw parse each chunk of HTTP/1.1 by itself, so a line must be one chunk, and a chunk begins with its length. A long line
 //! is therefore encoded twice: first to measure it, and then as its client reads it.
-//!
-//! On a 32-bit system, a response above 2 GiB ends the stream with `ResourceExhausted`. A client avoids that
-//! with `fragment`.
 
 use axum::http::Version;
 use bytes::Bytes;

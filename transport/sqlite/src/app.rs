@@ -46,7 +46,8 @@ pub trait SqlApp: Sized + Send + 'static {
     /// migrate at the same log entry, and with the SQL that the leader has written to the log.
     ///
     /// The crate's documentation has the [rule for foreign keys](crate#foreign-keys). In detail:
-    /// - As in SQLite, the pragma has no effect between `BEGIN` and `COMMIT`. `ON` after `OFF` only ends that, so later rebuilds keep their rows.
+    /// - As in SQLite, `PRAGMA foreign_keys` has no effect between `BEGIN` and `COMMIT`. An `ON` after an
+    ///   `OFF` only ends that `OFF`, so later rebuilds keep their rows.
     /// - A script that copies the referring rows away and back gets the cascade that it expects, and must restore them all.
     /// - A key is copied if `INSERT … SELECT` or `CREATE TABLE … AS` reads it as a plain column, without a `UNION`, also in views, and without a `NULL`
     ///   for which SQLite generates a key. Until all parents are back, nothing may update the copy's keys or replace its rows, and no trigger may insert any.
@@ -60,7 +61,8 @@ pub trait SqlApp: Sized + Send + 'static {
     ///   `ignore_check_constraints` hold until the script ends. `foreign_key_check` fails a script that has
     ///   broken a reference.
     /// - Pragmas that tune the file or the connection, such as `journal_mode`, `user_version` and `optimize`,
-    ///   have no effect. Other pragmas are refused, and so is `ROLLBACK` without a savepoint.
+    ///   have no effect. Other pragmas, such as `recursive_triggers` and `writable_schema`, are refused, and
+    ///   so is `ROLLBACK` without a savepoint.
     /// - A script must drop the temporary tables, views and triggers that it creates.
     /// - `sqlite_schema` gives its rows sorted by name, without page numbers. Reading it through a view or a
     ///   trigger is refused, and so is reading `sqlite_temp_schema`.
@@ -116,23 +118,36 @@ pub trait SqlApp: Sized + Send + 'static {
 /// # Large commands
 ///
 /// Every replica holds back the result of a large command until the leader's *verdict* in the log accepts or
-/// refuses it. The leader refuses a command that exceeds one of the limits below, takes over three quarters
-/// of its free disk space, or takes over half and leaves too little for a checkpoint. If a snapshot or
-/// another program has left less than 384 KiB, the leader first retries for 5 s. A replica that has no room
-/// for an accepted command stalls alone.
+/// refuses it. The leader refuses a command that exceeds `with_max_steps`, `with_max_duration` or
+/// `with_max_bytes`. It also refuses one that takes over three quarters of the leader's free disk space, or
+/// takes over half and leaves too little for a checkpoint. If a snapshot or another program has left a
+/// command less than 384 KiB, the leader first retries for 5 s. A replica that has no room for an accepted
+/// command stalls alone.
 ///
 /// A command is large if it runs a migration or `ANALYZE`, if it or any trigger copies a whole table with
 /// `SELECT *`, or if it exceeds a bound on its steps or on the length of a value or row. Those bounds grow
 /// with the square root of the room that is left on the leader's disk, or below `with_max_bytes`: about 9000
-/// steps and 73 kB with 1 GB, and about 91,000 steps and 730 kB with 100 GB. With less than 16 MiB of disk,
-/// every command is large. A command may also store values of twice its own length, in fewer steps. With
-/// virtual tables, the bound on length is at least 256 KiB. `execute` is called a second time if it meets a
-/// longer value.
+/// steps and 73 kB with 1 GB, and about 91,000 steps and 730 kB with 100 GB. With less than 16 MiB free on
+/// the leader's disk, every command is large.
+///
+/// A small command may also store values of twice its own length, in fewer steps. With virtual tables, the
+/// bound on length is at least 256 KiB. If a command meets a value that exceeds the bound on length,
+/// `execute` is called a second time.
 ///
 /// The group applies nothing else during a verdict. While verdicts are frequent, the leader proposes three
 /// commands at a time, so that reads don't queue behind them.
 ///
 /// # Files
+///
+/// The database is in WAL mode with `synchronous = NORMAL`, so commits don't sync. A power loss may undo the
+/// latest transactions, which the replica then repeats from its log or its snapshot. A snapshot is a logical
+/// dump, which is streamed while commands continue. A restore that fails, for example on a full disk, changes
+/// nothing: the replica stalls, and tries again.
+///
+/// If another program writes to the file, the next command or query notices that. The replica then asks for a
+/// comparison, at most once a minute, which reads all tables and runs `PRAGMA quick_check`. Another program's
+/// `VACUUM` makes the replica differ only if it renumbers the rowids of a table without a primary key or an
+/// index. The next command undoes another program's `ANALYZE`. An open reader delays the file's shrinking.
 ///
 /// Temporary files are in the directory of an open database, unless you set `SQLITE_TMPDIR`. If another
 /// program's lock keeps the default group from opening its database, the node doesn't start, whereas any
@@ -229,8 +244,8 @@ impl<A: SqlApp> Sqlite<A> {
     /// A typed query runs beside the commands, and its statements fail once its caller has gone. Anywhere else, as in `Node::read`, the replica applies
     /// no commands meanwhile, and the limit of [`with_max_steps`](Self::with_max_steps) holds.
     ///
-    /// A typed query sees the state of the moment when it began. A stale read of either kind waits at most
-    /// 100 ms for a long command, and then reads the last commit on another thread.
+    /// A typed query sees the state of the moment when it began. A stale read, whether a typed query or a
+    /// closure, waits at most 100 ms for a long command, and then reads the last commit on another thread.
     ///
     /// # Errors
     /// If the replica is stalled, or this program doesn't know the schema of the database.

@@ -1,7 +1,4 @@
 //! Notices that a database is damaged, or that another program has written to it, and tells its replica.
-//!
-//! The next command or query notices such a write. The replica then asks for a comparison, at most once a
-//! minute. A comparison reads all tables and runs `PRAGMA quick_check`.
 
 use core::cell::Cell;
 use std::sync::{Arc, Weak};

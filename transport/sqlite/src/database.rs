@@ -1,7 +1,4 @@
 //! The database of one replica: its transactions and its own tables. Nothing here depends on the application's types.
-//!
-//! The database is in WAL mode, and commits don't sync. A power loss may undo the latest transactions, which
-//! the replica then repeats from its log or its snapshot.
 
 mod commands;
 mod connection;

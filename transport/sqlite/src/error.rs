@@ -17,9 +17,9 @@ pub(crate) const FOREIGN_KEY_FAILED: &str = "FOREIGN KEY constraint failed";
 ///   same everywhere. `execute` may handle such an error and continue. If it returns the error, the command
 ///   is undone, and the client gets `CallError::Refused`.
 /// - A command that exceeds a limit is undone and refused, even if `execute` ignores the error.
-/// - A busy database, a full disk, failed I/O, a lack of memory and any unknown error are local. The replica
-///   stalls: it releases the write lock, keeps voting, and retries. No client gets such an error as the
-///   result of a command.
+/// - A busy database, a full disk, failed I/O, a lack of memory, [`Error::local`] and any unknown error are
+///   local. The replica stalls, even if `execute` ignores a statement's error: it releases the write lock,
+///   keeps voting, and retries. No client gets such an error as the result of a command.
 /// - If a command, a query or a comparison finds corruption, the replica is rebuilt from the leader's state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Error {

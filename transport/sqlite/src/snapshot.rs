@@ -11,10 +11,6 @@
 //!
 //! Indexes, views and triggers follow all rows, so no trigger fires during a restore. They keep their order, because it breaks ties in the
 //! query planner and orders triggers. `VACUUM` keeps only the order within each kind of object, so version 3 sorts by kind.
-//!
-//! A dump is streamed while commands continue. `VACUUM` changes it only by renumbering the rowids of a table
-//! without a primary key or an index. A restore that fails changes nothing: the replica stalls, and tries
-//! again.
 
 use std::io::{self, BufReader, BufWriter, Read, Write};
 

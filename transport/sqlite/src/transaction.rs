@@ -31,16 +31,20 @@ const VALUE_BYTES: usize = 8;
 ///
 /// These rules hold in commands, and also in defaults, triggers, views and migrations.
 ///
-/// - Date functions use the leader's time from the log. In `SCHEMA` that is 1970, and a query uses the node's
-///   own clock. As in SQLite, an index or a generated column may use them, but not the clock.
-/// - `random()` and `randomblob()` are seeded from the command's index and time, so put secrets into the
-///   command instead. Math functions give the same digits on all systems.
+/// - `'now'`, `CURRENT_TIMESTAMP` and the date functions use the leader's time from the log. In `SCHEMA` that
+///   time is 1970, and a query uses the node's own clock. As in SQLite, an index or a generated column may
+///   use date functions, but not the current time.
+/// - `random()` and `randomblob()` are seeded from the command's index and time. They are predictable, so put
+///   secrets into the command instead.
+/// - Math functions, such as `sqrt()` and `sin()`, give the same digits on all systems.
 /// - `last_insert_rowid()` and `changes()` begin at 0 in each command and each script.
 /// - Foreign keys, `OR ROLLBACK` and `RAISE(ROLLBACK, …)` always apply, and treat the command as their
-///   transaction.
-/// - Tables of `fts5`, `fts5vocab`, `rtree` and `rtree_i32` are in snapshots. Use FTS5's `rank` only in
-///   queries, because it depends on the system's logarithm. The option `crisismerge` is limited to 64.
-/// - The statistics of `ANALYZE` are replicated, without the samples of `sqlite_stat4`.
+///   transaction. Scripts have their own [rule for foreign keys](crate#foreign-keys).
+/// - Virtual tables of `fts5`, `fts5vocab`, `rtree` and `rtree_i32` work, and are in snapshots. Use FTS5's
+///   `rank` only in queries, because it depends on the system's logarithm. FTS5's option `crisismerge` is
+///   limited to 64.
+/// - The statistics of `ANALYZE` are replicated, so all replicas plan alike. They have no samples
+///   (`sqlite_stat4`).
 /// - Pragma functions that describe a table or an index work, such as `pragma_table_info`.
 /// - Only the schema and migrations may use `CREATE`, `ALTER`, `DROP`, `PRAGMA`, `VACUUM`, temporary tables,
 ///   transactions and savepoints.
@@ -50,7 +54,8 @@ const VALUE_BYTES: usize = 8;
 /// - The tables `_synod*`, `sqlite_*` and `dbstat` are refused. But a command may read `sqlite_stat1`, and
 ///   read or delete rows of `sqlite_sequence`, without their rowids. A query may read `sqlite_schema` and
 ///   `dbstat`.
-/// - Rowids count when replicas are compared, so insert rows in a fixed order.
+/// - Rowids count when replicas are compared, so insert rows in a fixed order. Wherever the order of rows
+///   affects a command, use a complete `ORDER BY`: another version of SQLite may choose another query plan.
 pub struct Transaction {
     pub(crate) connection: Connection,
     pub(crate) guard: Guard,

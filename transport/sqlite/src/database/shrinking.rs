@@ -1,7 +1,5 @@
 //! Gives the free pages of a database back to the file system. Each replica does that alone: after a commit, and
 //! when its node sees that work is left.
-//!
-//! An open reader delays that.
 
 use std::time::{Duration, Instant};
 use std::{fs, io};
