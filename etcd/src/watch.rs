@@ -2,6 +2,8 @@
 //!
 //! A stream produces responses only when its client has taken the last ones, and is their only source. So a progress notification can't
 //! overtake an event, and nothing piles up for a slow client.
+//!
+//! `spec/Watches.tla` specifies watches.
 
 pub(crate) mod batch;
 pub(crate) mod hub;

@@ -52,9 +52,10 @@ struct Cli {
 enum Task {
     /// Copy a running etcd that has no writers into a new cluster of synod-etcd, with its revisions and leases.
     ///
-    /// etcd is only read, but its cost grows faster than its history, so compact first. The import fails if
-    /// the data exceeds the quota. Until it has succeeded, the new cluster refuses its clients: /health fails
-    /// and `etcdctl endpoint status` says why, but /readyz succeeds.
+    /// The import only reads from etcd. Its cost for etcd grows faster than the history, so compact first. It
+    /// fails if the data exceeds the quota. Until it has succeeded, the new cluster refuses its clients:
+    /// /health fails and `etcdctl endpoint status` says why. /readyz succeeds, so that the import can reach
+    /// the node.
     Import(Import),
     /// Restore or verify a snapshot, also one of etcd.
     #[command(subcommand)]

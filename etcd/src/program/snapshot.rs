@@ -33,9 +33,10 @@ pub(crate) enum Snapshot {
     /// Make a data directory from a snapshot of etcd or synod-etcd, or from a file of `synodctl backup`. Run it for each member, with the same
     /// file, --initial-cluster and token.
     ///
-    /// Without --initial-cluster, this restores a single member, which the others can then join. Use a new
-    /// token for each restore of the same file: members from an earlier restore refuse the new ones, but only
-    /// those that they have met.
+    /// The flags are those of etcdutl. Without --initial-cluster, this restores a single member, which the
+    /// others can then join. The cluster's id follows from the file, the members and the token. So use a new
+    /// token for each restore of the same file. Otherwise the members from the earlier restore refuse the new
+    /// ones, but only those that they have met.
     ///
     /// A truncated or damaged file is refused. After a failed or killed restore, no node starts on the
     /// directory until a restore succeeds. But a restore that is killed before it has created a file leaves
