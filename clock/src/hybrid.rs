@@ -31,8 +31,10 @@
 //! `set`.
 //!
 //! After a crash, `Durable::start` waits up to about 2 s until the wall clock reaches the ceiling, because
-//! peers would otherwise reject the first stamps. Unless you change `max_lead` or the [`JumpPolicy`], stamps
-//! then keep rising whatever the wall clock does:
+//! peers would otherwise reject the first stamps.
+//!
+//! Unless you change `max_lead` or the [`JumpPolicy`], the stamps of a durable clock keep rising whatever the
+//! wall clock does:
 //!
 //! - After the host was suspended, calls wait for one write of the ceiling. If the disk stalls for a second,
 //!   they fail with `UpperBound`: retry, and check `last_error`.

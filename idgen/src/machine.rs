@@ -17,8 +17,8 @@
 //! child also need different nodes if each creates a generator.
 //!
 //! For a lease, use `MachineIds` of the crate `synod`, or follow the example `leased_nodes`. A generator with
-//! a leased node needs no `Durable`, and stops when its lease expires. The crate can't check that your own
-//! `NodeGrants` or `Ownership` follows the rules of its trait.
+//! a leased node needs no `Durable`, because the lease's grantor stores the ceiling. It stops when its lease
+//! expires. The crate can't check that your own `NodeGrants` or `Ownership` follows the rules of its trait.
 
 #[cfg(feature = "durable")]
 mod grant;

@@ -15,7 +15,8 @@
 //! On `wasm32-unknown-unknown`, the feature `js` takes random bits and the time from JavaScript, through
 //! `wasm-bindgen`. For a host without JavaScript, turn the default features off, or give `getrandom` a
 //! backend, without which it doesn't compile. Ids can then be parsed and serialized, and generators work with
-//! your own clock. Functions that need the system's time return an error that names the feature.
+//! your own clock. The `try_` functions that need the system's time, and `Snowflake::new`, return an error
+//! that names the feature `js`.
 
 mod seeded;
 #[cfg(feature = "std")]

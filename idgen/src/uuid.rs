@@ -63,8 +63,8 @@ use crate::random::{Random, RandomError};
 /// Ids sort like their bytes and their text.
 ///
 /// - **SQL.** The features `sqlx` and `rusqlite` store a UUID as `uuid` in PostgreSQL, and as a `BLOB` of 16
-///   bytes in SQLite. Both sort like the ids in every collation. `sqlx-postgres` adds arrays, as in `WHERE id
-///   = ANY($1)`. For a text column, bind `id.to_string()` and parse what you read.
+///   bytes in SQLite. Both sort like the ids in every collation. `sqlx-postgres` adds arrays, as in
+///   `WHERE id = ANY($1)`. For a text column, bind `id.to_string()` and parse what you read.
 /// - **serde.** Readable formats have the text, and binary ones the bytes. The default output of the crate
 ///   `uuid` is read from both, and so are all forms of [`parse_any`](Self::parse_any).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

@@ -49,6 +49,8 @@ const RESTORE_PAUSE: Duration = Duration::from_secs(5);
 /// synchronous standby is down. Further calls fail with `Unavailable` until those have ended. A backend whose
 /// connection the network drops silently stays idle until PostgreSQL's TCP keepalive ends it.
 ///
+/// To share the connection, clone [`Locks`](crate::Locks). It may go through a pooler in transaction mode.
+///
 /// Items and saved values can appear in PostgreSQL's log, in hexadecimal, when it logs a failed or slow
 /// statement.
 pub struct Postgres {
