@@ -6,6 +6,11 @@
    the longest. Then it appends an entry of its own. Once a quorum has that entry, it is decided, and so is everything before it.
 
    Messages can arrive late, twice, in any order, or never. A crash changes nothing, because nodes store everything before they answer. *)
+
+(* The module has fixed members, majorities, and no snapshots, reads or leases. In the code, a promise says only
+   how the log ends, and the leader fetches the rest. The model log-refines-consensus covers the first two
+   positions. xtask/verify/src/paxos/explore_log.rs lets real nodes take these steps, and counts their states. *)
+
 EXTENDS Naturals, Sequences, FiniteSets, TLC
 
 CONSTANTS

@@ -5,6 +5,10 @@
    while it waits for answers. And a node forgets its commit index in a restart, so it may win an election after it has lost its vote.
 
    Voters change one at a time, or through a joint configuration. An election is one step, and logs are always durable. There is one read. *)
+
+(* The two protocols differ only in Elects and in who may begin a read. There are no snapshots or leases. The code
+   isn't compared with this module step by step, but simulations check the same properties. *)
+
 EXTENDS Naturals, Sequences, FiniteSets
 
 CONSTANTS

@@ -3,6 +3,10 @@
    promises the proposer's next ballot, and acceptors forget deleted registers.
 
    The value is the sequence of the ballots that have changed it since the last deletion. So it shows which changes took effect. *)
+
+(* Only simulations cover reads without a new ballot, and membership changes that follow each other, compete or
+   are undone. *)
+
 EXTENDS Naturals, Sequences, FiniteSets, TLC
 
 CONSTANTS

@@ -9,6 +9,10 @@
 (* A token is the index of its grant. Each grant has one call, which the token also names. A linearizable read is  *)
 (* one step. Leaders keep no state between requests, so the model has none: their entries commit in any order,     *)
 (* arbitrarily late, or never.                                                                                     *)
+
+(* Sessions never expire here, and no single group is restored. The code stores the cluster's id next to the token,
+   because such a group may come from another cluster. A unit test in permit.rs covers that. *)
+
 EXTENDS Integers, Sequences, FiniteSets
 
 CONSTANTS Locks, MaxLog, MaxInFlight
