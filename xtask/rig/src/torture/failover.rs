@@ -2,6 +2,7 @@
 //!
 //! Both get the same client. From the kill on, it begins a write over HTTP every 10 ms, at the two survivors in turn, without waiting for
 //! earlier ones. The outage ends with the first acknowledgement, so no timeout or backoff of the client is part of it.
+//! The task fails if our median outage is above a quarter of etcd's.
 
 mod system;
 

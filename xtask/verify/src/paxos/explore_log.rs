@@ -6,7 +6,8 @@
 //! The nodes compare ballots, elect, choose and merge logs, and count acknowledgements. This module plays the
 //! disk, builds the requests, tries each candidate with each set of promises, and drops a step that reports a
 //! gap. It sends adopted entries as a leader would, because the specification lets more nodes copy than the
-//! code does. `log_cluster` explores whole nodes, but its states can't be compared with TLC's.
+//! code does. `log_cluster` explores whole nodes with unsynced writes and a crash, but its states can't be
+//! compared with TLC's.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::error::Error;

@@ -3,6 +3,9 @@
 //! The other simulations expect progress only after all faults have ended, and allow a minute for it. These two scenarios follow the unreliable
 //! tests of MIT's course 6.5840, and measure every command. They work for any protocol, and use nothing but the simulator, so that the same file
 //! can measure an earlier release.
+//!
+//! A run fails if a commit or a snapshot takes over 5 s, or a commit over 15 s while answers are late. Once
+//! the faults end, the next commit may take 1 s.
 
 use std::cell::RefCell;
 use std::fmt;
