@@ -281,16 +281,15 @@ impl DefaultReplica {
         }))
     }
 
-    pub(crate) fn require_removable(&self, id: u64) -> Result<(), Response> {
-        let is_connected = |id| self.changes.peers.reached(id).is_some();
-        let dead = self.changes.replica.view.borrow().dead_voter_beside(NodeId::new(id), is_connected);
+    pub(crate) async fn require_removable(&self, id: u64) -> Result<(), Response> {
+        let dead = self.changes.dead_voter_beside(NodeId::new(id)).await;
         dead.map_or(Ok(()), |dead| Err(Response::Refused(dead_voter(dead))))
     }
 
     async fn administer(&self, request: Request) -> Response {
         let (changes, done) = (&self.changes, |()| Response::Done(Bytes::new()));
         if let Request::Remove { id } | Request::ForceRemove { id, successor: None } = request {
-            if let Err(refusal) = self.require_removable(id) {
+            if let Err(refusal) = self.require_removable(id).await {
                 return refusal;
             }
         }

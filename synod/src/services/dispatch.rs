@@ -191,7 +191,10 @@ impl Services {
             return Ok(self.group.request(request).await);
         };
         if matches!(request, Request::Remove { .. }) {
-            self.group.require_removable(node).map_err(|refusal| groups.mention_drain(node, refusal))?;
+            self.group
+                .require_removable(node)
+                .await
+                .map_err(|refusal| groups.mention_drain(node, refusal))?;
         }
         groups.before_removal(node).await.map_err(|failure| groups.mention_drain(node, failure))?;
         Ok(groups.mention_drain(node, self.group.request(request).await))

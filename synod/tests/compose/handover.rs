@@ -214,7 +214,7 @@ async fn a_removal_beside_a_dead_voter_is_refused_at_once_but_waits_for_one_that
     let admin = cluster.node(0).admin();
     cluster.crash(2);
     pass(Duration::from_secs(3)).await;
-    let refusal = timeout(Duration::from_millis(100), admin.remove(2)).await.unwrap();
+    let refusal = timeout(Duration::from_millis(600), admin.remove(2)).await.unwrap();
     assert!(
         matches!(&refusal, Err(AdminError::Refused(why)) if why.contains("node 3 does not")),
         "{refusal:?}"
@@ -228,4 +228,22 @@ async fn a_removal_beside_a_dead_voter_is_refused_at_once_but_waits_for_one_that
         cluster.restart(2).await.unwrap();
     };
     tokio::join!(admin.remove(2), restart).0.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_waits_for_a_former_leader_that_restarts_and_for_a_voter_that_has_just_returned() {
+    let mut cluster = cluster_of::<List>(5, Protocol::Raft).await;
+    let admin = cluster.node(1).admin();
+    cluster.crash(2);
+    pass(Duration::from_secs(8)).await;
+    cluster.restart(2).await.unwrap();
+    admin.remove(5).await.unwrap();
+
+    assert_eq!(cluster.leader().await, 0);
+    cluster.crash(0);
+    let restart = async {
+        pass(Duration::from_millis(1500)).await;
+        cluster.restart(0).await.unwrap();
+    };
+    tokio::join!(admin.remove(4), restart).0.unwrap();
 }

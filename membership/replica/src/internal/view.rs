@@ -39,6 +39,8 @@ pub struct Standing {
     pub has_slow_disk: bool,
     /// On a leader: the target of its last transfer.
     last_choice: Option<NodeId>,
+    /// Whether it has led for two election timeouts. Until then, a member may count as dead for lack of time.
+    has_tenure: bool,
 }
 
 /// A leader's committed configuration, and its next step towards a goal.
@@ -109,10 +111,11 @@ impl View {
         successor(now.leader, candidates)
     }
 
-    /// On a leader: a dead voter, beside which this running voter can't lose its vote. Such a refusal is final, so the
-    /// protocol and the network must agree on both nodes. They differ for a node that restarts or has only just crashed.
+    /// On a leader: a voter that has long been silent, beside which this running voter can't lose its vote. The
+    /// protocol and the network must agree on both nodes, which they don't right after a crash. Check that voter
+    /// again before a final refusal, because it may just have returned.
     pub fn dead_voter_beside(&self, id: NodeId, is_connected: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-        let (now, members) = (self.standing.situation.filter(|it| it.committed_own_term)?, &self.members.1);
+        let (now, members) = (self.standing.situation.filter(|_| self.standing.has_tenure)?, &self.members.1);
         let is_live = |id| members.ids().slot(id).is_some_and(|slot| now.live.contains(slot));
         let is_running = members.votes(id) && is_live(id) && (id == now.leader || is_connected(id));
         voters(members).into_iter().find(|id| is_running && !is_live(*id) && !is_connected(*id))
@@ -133,6 +136,7 @@ pub struct Tracker {
     half_timeout: Duration,
     /// The latest sample of the commit index with its time, and the sample before that.
     commits: (Instant, LogIndex, LogIndex),
+    leads_since: Option<Instant>,
 }
 
 /// What a [`Tracker`] has to know about a step.
@@ -148,7 +152,7 @@ pub struct Occasion {
 impl Tracker {
     pub fn new(election_timeout: Duration) -> Self {
         let (at, standing, commits) = Default::default();
-        Self { at, standing, half_timeout: election_timeout / 2, commits }
+        Self { at, standing, half_timeout: election_timeout / 2, commits, leads_since: None }
     }
 
     /// Call it before each step.
@@ -185,7 +189,11 @@ impl Tracker {
             tracing::warn!(%node, "giving up the leadership, because this disk is much slower than a quorum's");
         }
         let (leader, last_choice) = (protocol.leader(), situation.and(self.standing.last_choice));
-        let standing = Standing { leader, situation, is_committed, is_asleep, has_slow_disk, last_choice };
+        self.leads_since = situation.map(|_| self.leads_since.unwrap_or(now));
+        let has_tenure =
+            self.leads_since.is_some_and(|at| now.since(at) >= self.half_timeout.saturating_mul(4));
+        let standing =
+            Standing { leader, situation, is_committed, is_asleep, has_slow_disk, last_choice, has_tenure };
         let before = std::mem::replace(&mut self.standing, standing);
         let has_new_members = std::mem::replace(&mut self.at, at) != at || has_news;
         let shows_progress = is_timer || is_asleep != before.is_asleep;

@@ -47,7 +47,7 @@ impl Node {
             Call::Remove(id) => (*id, Goal { removed: vec![*id], ..Goal::default() }),
         };
         if goal.voters.is_empty() {
-            self.require_demotable(id)?;
+            self.require_demotable(id).await?;
         }
         if self.plan(&goal)?.step.is_none() {
             // A deposed leader must not report a goal as reached.
@@ -63,11 +63,16 @@ impl Node {
         }
     }
 
-    fn require_demotable(&self, id: NodeId) -> Result<(), CallError> {
-        let state = self.state();
-        let is_connected = |id| state.peers.all.get(&id).is_some_and(|it| it.presence().is_some());
-        let dead = state.view.as_ref().and_then(|view| view.dead_voter_beside(id, is_connected));
-        dead.map_or(Ok(()), |dead| Err(CallError::Refused(dead_voter(dead))))
+    async fn require_demotable(&self, id: NodeId) -> Result<(), CallError> {
+        let silent = {
+            let state = self.state();
+            let is_connected = |id| state.peers.all.get(&id).is_some_and(|it| it.presence().is_some());
+            state.view.as_ref().and_then(|view| view.dead_voter_beside(id, is_connected))
+        };
+        match silent {
+            Some(dead) if self.reach(dead).await.is_err() => Err(CallError::Refused(dead_voter(dead))),
+            _ => Ok(()),
+        }
     }
 
     /// Returns false if the goal for this member was already reached.

@@ -47,6 +47,15 @@ impl Changes {
         }
     }
 
+    /// A dead voter, beside which this one can't be removed. One that has just returned gets time to connect.
+    pub(crate) async fn dead_voter_beside(&self, node: NodeId) -> Option<NodeId> {
+        let find =
+            || self.replica.view.borrow().dead_voter_beside(node, |id| self.peers.reached(id).is_some());
+        find()?;
+        sleep(self.poller.election_timeout / 2).await;
+        find()
+    }
+
     async fn own_report(&self, depth: Depth) -> Report {
         let health = match depth {
             Depth::Checkup { committed } => self.health.check_up(committed).await,
