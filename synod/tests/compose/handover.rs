@@ -214,7 +214,7 @@ async fn a_removal_beside_a_dead_voter_is_refused_at_once_but_waits_for_one_that
     let admin = cluster.node(0).admin();
     cluster.crash(2);
     pass(Duration::from_secs(3)).await;
-    let refusal = timeout(Duration::from_millis(600), admin.remove(2)).await.unwrap();
+    let refusal = timeout(Duration::from_millis(100), admin.remove(2)).await.unwrap();
     assert!(
         matches!(&refusal, Err(AdminError::Refused(why)) if why.contains("node 3 does not")),
         "{refusal:?}"

@@ -47,13 +47,17 @@ impl Changes {
         }
     }
 
-    /// A dead voter, beside which this one can't be removed. One that has just returned gets time to connect.
+    /// A dead voter, beside which this one can't be removed. It gets a request of its own, because the transport
+    /// may take a second to reconnect to one that has just returned.
     pub(crate) async fn dead_voter_beside(&self, node: NodeId) -> Option<NodeId> {
-        let find =
-            || self.replica.view.borrow().dead_voter_beside(node, |id| self.peers.reached(id).is_some());
-        find()?;
-        sleep(self.poller.election_timeout / 2).await;
-        find()
+        let silent =
+            self.replica.view.borrow().dead_voter_beside(node, |id| self.peers.reached(id).is_some())?;
+        let target = Target::Address(self.members().get(silent)?.address);
+        let request = self.poller.router.send(&target, Request::DESCRIBE);
+        match timeout(self.poller.election_timeout / 2, request).await {
+            Ok(Ok(Response::Description(peer))) if peer.id == Some(silent.get()) => None,
+            _ => Some(silent),
+        }
     }
 
     async fn own_report(&self, depth: Depth) -> Report {
