@@ -105,6 +105,7 @@ struct Cluster {
     is_paxos: bool,
     is_blocking: bool,
     snapshot_after_commands: u64,
+    keep_entries: u64,
     network: Arc<Network>,
     disks: [Arc<Disk>; 3],
     gate: Arc<RwLock<()>>,
@@ -115,7 +116,16 @@ impl Cluster {
     fn new(is_paxos: bool, is_blocking: bool) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_time().build();
         let ((network, disks, gate), runtime) = (Default::default(), runtime.unwrap());
-        Self { is_paxos, is_blocking, snapshot_after_commands: u64::MAX, network, disks, gate, runtime }
+        Self {
+            is_paxos,
+            is_blocking,
+            snapshot_after_commands: u64::MAX,
+            keep_entries: 10,
+            network,
+            disks,
+            gate,
+            runtime,
+        }
     }
 
     fn start(&self, at: usize) {
@@ -132,7 +142,7 @@ impl Cluster {
         let founders = Start::Bootstrap((0..3).map(|it| it.to_string()).collect());
         let mut options = Options::new(at.to_string(), founders);
         (options.snapshot_after_commands, options.consensus.keep_entries) =
-            (self.snapshot_after_commands, 10);
+            (self.snapshot_after_commands, self.keep_entries);
         options.snapshot_after_bytes = u64::MAX;
         let (network, snapshots) = (Arc::downgrade(&self.network), MemSnapshotStore::new(1 << 20));
         if self.is_blocking {
@@ -283,13 +293,18 @@ fn heartbeats_go_on_while_a_replay_waits_for_the_database(cluster: &Cluster) {
 }
 
 fn the_purge_after_a_snapshot_comes_in_steps(cluster: &mut Cluster) {
-    cluster.snapshot_after_commands = 3000;
+    (cluster.snapshot_after_commands, cluster.keep_entries) = (3000, 400);
     let leader = cluster.start_all();
-    thread::scope(|scope| {
-        for _ in 0..16 {
-            scope.spawn(|| (0..200).for_each(|_| cluster.write(leader, 1)));
-        }
-    });
+    // A follower that falls behind the leader's purge would install a snapshot, which empties its log at once.
+    for count in [180, 20] {
+        thread::scope(|scope| {
+            for _ in 0..16 {
+                scope.spawn(|| (0..count).for_each(|_| cluster.write(leader, 1)));
+            }
+        });
+        let applied = cluster.status(leader).applied;
+        until(|| (0..3).all(|at| cluster.status(at).applied >= applied));
+    }
     for disk in &cluster.disks {
         until(|| disk.rows.lock().unwrap().len() < 1000);
         let removed = disk.most_removed.load(SeqCst);
