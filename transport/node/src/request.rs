@@ -38,6 +38,8 @@ pub struct Part {
     pub offset: u64,
     /// The bytes.
     pub bytes: Bytes,
+    /// The state has at least this many bytes. A database that is its own snapshot refuses the first part if they don't fit.
+    pub total: u64,
     /// In the last part: the CRC-32C of the whole state.
     pub checksum: Option<u32>,
 }

@@ -1,13 +1,13 @@
 //! What the snapshot store does on a thread of its own.
 
 use bytes::Bytes;
-use synod_transport::host::internal::{Done, Task, admit_beside, admit_part};
+use synod_transport::host::internal::{Done, Task, admit_beside};
 use synod_transport::store::StoreError;
 use synod_transport::store::snapshot::{Chunk, SnapshotMeta, SnapshotStore, receive};
 
 use crate::background::Work;
 use crate::error::{NodeError, SnapshotError};
-use crate::request::SnapshotReply;
+use crate::request::{Part, SnapshotReply};
 
 pub(crate) type Store = Box<dyn SnapshotStore + Send>;
 /// How many bytes of the service's database a restore can reuse, if that is known.
@@ -32,7 +32,7 @@ pub(crate) enum Job {
     /// Stores a part of a received snapshot.
     Receive(Chunk, Bytes),
     /// The same for a part that a caller has fetched. The protocol learns only of the whole snapshot.
-    Install(Chunk, Bytes, SnapshotReply),
+    Install(Chunk, Part, SnapshotReply),
     /// Takes a step towards a snapshot, of which only the position and the configuration are known.
     Save(SnapshotMeta, Task),
 }
@@ -71,10 +71,10 @@ impl Work for StoreWork {
                     stored => Outcome::Received(snapshot, unless_fatal(stored)?.unwrap_or(0)),
                 }
             }
-            Job::Install(chunk, bytes, caller) => {
+            Job::Install(chunk, Part { bytes, total, offset, .. }, caller) => {
                 let snapshot = chunk.snapshot.clone();
-                let part = chunk.offset..chunk.offset.saturating_add(bytes.len() as u64);
-                let stored = admit_part(store.as_mut(), part, self.copies, reusable)
+                let announced = Chunk { snapshot: SnapshotMeta { len: total, ..snapshot.clone() }, offset };
+                let stored = admit_beside(store.as_mut(), &announced, self.copies, reusable)
                     .and_then(|()| receive(store.as_mut(), chunk, &bytes));
                 // The caller may have gone.
                 drop(caller.send(stored.clone().map(|_| snapshot.clone()).map_err(SnapshotError::Failed)));

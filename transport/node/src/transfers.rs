@@ -152,7 +152,7 @@ impl<T: Message> Transfers<T> {
         let (part, caller) = *request;
         if let Some(part) = part {
             match describe(host, &part).filter(|_| self.work.is_some()) {
-                Some(chunk) => self.jobs.push_back(Job::Install(chunk, part.bytes, caller)),
+                Some(chunk) => self.jobs.push_back(Job::Install(chunk, part, caller)),
                 // The caller may have gone.
                 None => drop(caller.send(Err(SnapshotError::Failed(StoreError::Misuse(
                     "this node can't store a snapshot that ends with this entry",

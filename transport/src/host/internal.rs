@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-pub use super::markers::{Done, Markers, Next, Reason, Step, Task, admit, admit_beside, admit_part, marker};
+pub use super::markers::{Done, Markers, Next, Reason, Step, Task, admit, admit_beside, marker};
 use super::{Host, HostError};
 use crate::ids::{LogIndex, Position, Term};
 use crate::log::{Entry, EntryKind};

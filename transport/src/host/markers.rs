@@ -11,7 +11,6 @@
 //! The protocol hears of a marker as of any snapshot, and purges its log. It may also try to send the marker,
 //! but the [`Host`] drops that message, and the protocol repeats it until there is a full snapshot.
 
-use core::ops::Range;
 use core::time::Duration;
 use std::io::{self, Write};
 
@@ -165,31 +164,6 @@ pub fn admit_beside(
     let needed = needed(snapshot.len, copies, reusable());
     let growth = if needed > snapshot.len { ", with the database from it," } else { "" };
     check_room(store, needed, &format!("a peer's snapshot{growth}"))
-}
-
-/// The same for each part of a snapshot whose length is unknown until it ends. A refusal discards the earlier parts.
-///
-/// # Errors
-/// See [`admit`].
-pub fn admit_part(
-    store: &mut dyn SnapshotStore,
-    part: Range<u64>,
-    copies: u64,
-    reusable: impl FnOnce() -> Option<u64>,
-) -> Result<(), StoreError> {
-    if copies == 0 {
-        return Ok(());
-    }
-    let needed = needed(part.end, copies, reusable());
-    let Some(free) = store.free_bytes().map(|it| it.saturating_add(part.start)).filter(|it| *it < needed)
-    else {
-        return Ok(());
-    };
-    store.abandon()?;
-    Err(StoreError::Stalled(format!(
-        "a transfer can't go on: a peer's snapshot, with the database from it, needs {needed} bytes or more, but \
-         this node's disk can spare only {free}"
-    )))
 }
 
 /// The space for a received snapshot, and for the growth of the database that is restored from it.

@@ -111,12 +111,14 @@ impl Supervised {
         if support == Support::Disputed && !takes_any {
             return Err(Failure::Disputed);
         }
-        let mut transfer = Transfer::begin(Arc::new(leader), false, self.tick() * 4).await?;
-        let (mut start, mut checksum) = (BytesMut::new(), None);
+        // A database that is its own snapshot needs the size first, to refuse a state that doesn't fit.
+        let measure = self.replica.storing().uses_markers;
+        let mut transfer = Transfer::begin(Arc::new(leader), measure, self.tick() * 4).await?;
+        let (mut start, mut total, mut checksum) = (BytesMut::new(), 0, None);
         while checksum.is_none() && last_command(&start).is_none() {
             let chunk = transfer.next().await?;
             start.extend_from_slice(&chunk.bytes);
-            checksum = chunk.checksum;
+            (total, checksum) = (chunk.total, chunk.checksum);
         }
         let index = last_command(&start).filter(|last| *last > through).ok_or(Failure::NotNewer)?;
         let sources = &self.supervisor.node.changes.sources;
@@ -124,7 +126,8 @@ impl Supervised {
             Support::Confirmed => sources.confirm(self.replica_id(), index),
             _ => sources.set(self.replica_id(), Source { member: id.get(), index }),
         }
-        let mut part = Part { index: LogIndex::new(index), offset: 0, bytes: start.freeze(), checksum };
+        let (index, bytes) = (LogIndex::new(index), start.freeze());
+        let mut part = Part { index, offset: 0, bytes, total, checksum };
         let mut retry = Retry::within(self.tick() * 4);
         while handle.status().commit_index < part.index && retry.pause().await {}
         loop {

@@ -42,7 +42,7 @@ fn leave_free(at: usize, mebibytes: usize) {
 
 /// Waits for the refusal, and returns how many MB the transfer needs.
 async fn refusal(site: &Site, at: usize) -> u64 {
-    let status = site.shows(at, "a transfer can't").await;
+    let status = site.shows(at, "a transfer can't begin").await;
     let number = |after: &str| {
         let digits = status.split(after).nth(1).unwrap().split(|it: char| !it.is_ascii_digit()).next();
         digits.unwrap().parse::<u64>().unwrap()
@@ -167,7 +167,7 @@ async fn a_repair_without_room_is_refused_with_the_sizes(case: Case) {
         leave_free(2, 24);
         site.start(2).await;
         site.client().await.call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.unwrap();
-        assert!((16..=24).contains(&refusal(&site, 2).await));
+        assert_eq!(refusal(&site, 2).await, 24);
         assert!(
             site.stored(2) == Stored::Marker && super::site::bytes(&site.data(2).join("damaged")) < 1_000_000
         );
