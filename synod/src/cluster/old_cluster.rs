@@ -128,8 +128,8 @@ impl OldCluster {
             return Some(format!(
                 "this node waits, because it was restored or recovered, and would replace a member of a working \
                  cluster, which runs on {}. To keep that cluster, move this node's data directory away, and start it empty. \
-                 To replace that cluster and lose its later writes, stop all of its nodes. If their hosts \
-                 are gone, restart this node",
+                 To replace that cluster and lose its later writes, stop all of its nodes, move their data directories away, \
+                 and start them empty. If their hosts are gone, restart this node",
                 running.join(", ")
             ));
         }

@@ -38,7 +38,9 @@ pub enum BackupError {
     #[error("the backup {0} has format version {1}, which this program can't read; use a newer one")]
     Newer(PathBuf, u32),
     /// The target of a restore contains something. It is unchanged.
-    #[error("{0} is not empty; restore into a new or empty data directory")]
+    #[error(
+        "{0} is not empty; restore into a new or empty data directory. If it is a node's, stop all old nodes and move their directories away"
+    )]
     NotEmpty(PathBuf),
     /// The directory has no node's identity.
     #[error("{0} is not the data directory of a Synod node")]
