@@ -250,8 +250,8 @@ const INTRODUCTION: &str = "# Which quorums for nine nodes in three zones?
 
 Read this if you build your own node from `synod-paxos`, and its members never change. `Node` in the package `synod` always uses majorities.
 
-- **If the cluster must survive the loss of a zone, use *two zones*.** Writes take as long as with a majority, but need one answer less.
-  While a zone is down, each other zone may still lose a node. With a majority, only one more node may fail.
+- **If the cluster must survive the loss of a zone, use *two zones*.** Writes take as long as with a majority, but need four nodes instead of five.
+  While a zone is down, writes survive the loss of one node in each remaining zone. With a majority, only one more node may fail.
 - **If writes must be fast, use *one zone*.** Writes then don't wait for other zones, even if another node in the leader's zone fails. But no new leader
   can be elected while two nodes of the same zone are down, and if the leader's zone is destroyed, the latest writes can be lost.
 - **Choose where the leader is.** Here, zone C is far away, so a leader there needs twice as long to reach the other zones. Give the
@@ -267,7 +267,7 @@ and takes the first answers. So a low load doesn't save traffic, but fewer write
 
 ## All times
 
-In milliseconds, for a leader in zone A / B / C:
+Each cell has three times in milliseconds, for a leader in zone A, B and C.
 
 | | write | write, p99 | write, if a node in the leader's zone is down | promises for a new leader | read without a lease |
 |---|---:|---:|---:|---:|---:|
@@ -275,7 +275,7 @@ In milliseconds, for a leader in zone A / B / C:
 
 const NOTES: &str = "
 Before a new leader asks for promises, the others must notice that the old one is gone, which takes one to two seconds by default. So the
-quorums hardly change how long a failure lasts.
+quorums hardly change how long a failover takes.
 
 With *flexible*, *grid* and *one zone*, a leader continues while another zone is down. But until that zone is back, no other node can replace the leader or answer reads.
 

@@ -234,10 +234,10 @@ const MOST_PEERS: u64 = 500;
 
 const JOINING: &str = "## Starting a large group
 
-All nodes start at once, and know only the address of the first one. We don't simulate larger groups of `foca`, because that
+All nodes start at once, and know only the address of the first one. We simulate `foca` only up to the size in the table, because a larger group
 takes minutes of CPU time.
 
-The seed sends each new node the list of all members. Its traffic therefore grows with the square of the
+The seed sends each new node the list of all members. The seed's traffic therefore grows with the square of the
 group's size. No message is lost in this simulation.
 
 | members | ours [s] | sent and received by the seed [MB] | foca [s] | sent and received by the seed [MB] |
