@@ -133,6 +133,24 @@ fn batches_have_known_outcomes_while_the_leader_stops() {
 }
 
 #[test]
+fn a_leader_that_stops_waits_until_the_long_replies_of_a_batch_are_fetched() {
+    with_both_protocols(false, async |world| {
+        let [leader, follower, other] = start(world, false).await;
+        world.disks[leader].image().padding = 300_000;
+        world.network().distant.insert(follower, 40 * MILLISECOND);
+        let node = world.node(leader);
+        // By then the batch is applied, and the first part of its replies is on its way.
+        let stop = async {
+            pass(50).await;
+            node.stop().await;
+        };
+        let (outcomes, ()) = tokio::join!(biased; write_at_once(world, follower, 12, 8), stop);
+        assert_eq!(outcomes, vec![Ok(300_008); 12]);
+        world.verify(&[follower, other]).await;
+    });
+}
+
+#[test]
 fn callers_of_a_fast_service_share_one_transaction_unless_the_link_is_long() {
     for (one_way_ms, callers_per_batch) in [(0, 19..=20), (20, 9..=10)] {
         with_both_protocols(false, async |world| {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
+use crate::common::disk::Journal;
 use crate::common::load::{Load, pass};
 use crate::common::{ABC, Address, World, founders, others, with_both_protocols};
 
@@ -69,6 +70,53 @@ fn a_returning_follower_applies_while_it_catches_up_in_few_round_trips() {
         let all = applied(leader);
         assert!(all > 200 && seen.contains(&all), "{seen:?} of {all}");
         assert!(seen.iter().any(|it| (all / 10..all).contains(it)), "{seen:?} of {all}");
+    });
+}
+
+/// etcd-io/etcd#7109.
+#[test]
+fn a_read_takes_one_round_trip_and_waits_for_no_disk() {
+    with_both_protocols(false, async |world| {
+        for via in start(world, 40, 500).await {
+            let begun = Instant::now();
+            world.verify_journal(&world.node(via).read(Journal::numbers).await.unwrap());
+            assert_eq!(begun.elapsed(), 40 * MILLISECOND);
+        }
+    });
+}
+
+/// databendlabs/openraft#1852.
+#[test]
+fn a_read_outlasts_an_outage_of_several_heartbeats() {
+    with_both_protocols(false, async |world| {
+        let [leader, second, third] = start(world, 2, 0).await;
+        world.network().refused.extend([(leader, second), (leader, third)]);
+        let (node, begun) = (world.node(leader), Instant::now());
+        let mend = async {
+            pass(350).await;
+            world.network().refused.clear();
+        };
+        let (numbers, ()) = tokio::join!(biased; node.read(Journal::numbers), mend);
+        world.verify_journal(&numbers.unwrap());
+        assert!((350..600).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
+    });
+}
+
+/// yugabyte/yugabyte-db#4042 and facebook/kuduraft#126.
+#[test]
+fn a_leader_does_not_keep_sending_entries_to_a_dead_follower() {
+    with_both_protocols(false, async |world| {
+        let [leader, _, dead] = start(world, 40, 0).await;
+        world.crash(dead);
+        let load = Load::start(world, &[leader], 4, 10_000);
+        pass(2000).await;
+        world.network().tap = Some(Vec::new());
+        let before = world.disks[leader].image().state.1.len();
+        pass(4000).await;
+        let written = 10_000 * (world.disks[leader].image().state.1.len() - before);
+        let sent: usize = world.network().tap.take().unwrap().iter().map(|it| it.len()).sum();
+        load.end(world).await.assert_undisturbed(40);
+        assert!((written..written + written / 10).contains(&sent), "{sent} bytes for {written}");
     });
 }
 
