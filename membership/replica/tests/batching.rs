@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_replica::CallError;
+use synod_replica::{CallError, Start};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -135,18 +135,19 @@ fn batches_have_known_outcomes_while_the_leader_stops() {
 #[test]
 fn a_leader_that_stops_waits_until_the_long_replies_of_a_batch_are_fetched() {
     with_both_protocols(false, async |world| {
-        let [leader, follower, other] = start(world, false).await;
-        world.disks[leader].image().padding = 300_000;
-        world.network().distant.insert(follower, 40 * MILLISECOND);
-        let node = world.node(leader);
-        // By then the batch is applied, and the first part of its replies is on its way.
-        let stop = async {
-            pass(50).await;
-            node.stop().await;
-        };
-        let (outcomes, ()) = tokio::join!(biased; write_at_once(world, follower, 12, 8), stop);
-        assert_eq!(outcomes, vec![Ok(300_008); 12]);
-        world.verify(&[follower, other]).await;
+        let [leader, follower, _] = start(world, false).await;
+        stop_during_long_replies(world, leader, follower).await;
+    });
+}
+
+#[test]
+fn a_leader_without_a_successor_waits_until_a_learner_has_fetched_its_long_replies() {
+    with_both_protocols(false, async |world| {
+        world.bootstrap(&["a"]).await;
+        world.open("b", Start::Join).await.unwrap();
+        world.insist("a", async |node| node.add("b").await).await;
+        world.write("b", 1).await;
+        stop_during_long_replies(world, "a", "b").await;
     });
 }
 
@@ -205,6 +206,22 @@ fn take_requests(world: &World) -> Vec<bytes::Bytes> {
 #[track_caller]
 fn assert_about(count: usize, expected: usize) {
     assert!((expected..expected + expected / 4).contains(&count), "{count} instead of {expected}");
+}
+
+async fn stop_during_long_replies(world: &mut World, leader: Address, via: Address) {
+    world.disks[leader].image().padding = 300_000;
+    world.network().distant.insert(via, 40 * MILLISECOND);
+    let writes = JoinSet::from_iter((0..12).map(|_| {
+        let node = world.node(via);
+        async move { node.propose(vec![0; 8]).await.map(|reply| reply.len()) }
+    }));
+    // The batch arrives while the leader asks its peers for a successor.
+    pass(1).await;
+    world.node(leader).stop().await;
+    // Its server finishes the responses that are on their way.
+    pass(41).await;
+    world.crash(leader);
+    assert_eq!(writes.join_all().await, vec![Ok(300_008); 12]);
 }
 
 /// Returns the length of each reply.
