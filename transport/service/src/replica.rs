@@ -249,7 +249,7 @@ impl<A: App> Replica<A> {
             Ok(Request::Call(Call { format, command, .. })) => {
                 format.decode(command, Limits::MESSAGE).is_ok_and(|command| A::frees_space(&command))
             }
-            request => request == Ok(Request::Open),
+            request => matches!(request, Ok(Request::Open)),
         }
     }
 
