@@ -114,7 +114,7 @@ fn a_leader_does_not_keep_sending_entries_to_a_dead_follower() {
         let before = world.disks[leader].image().state.1.len();
         pass(4000).await;
         let written = 10_000 * (world.disks[leader].image().state.1.len() - before);
-        let sent: usize = world.network().tap.take().unwrap().iter().map(|it| it.len()).sum();
+        let sent: usize = world.network().tap.take().unwrap().iter().map(bytes::Bytes::len).sum();
         load.end(world).await.assert_undisturbed(40);
         assert!((written..written + written / 10).contains(&sent), "{sent} bytes for {written}");
     });

@@ -38,7 +38,7 @@ impl DurableLog {
         let (table, (jobs, queue)) = (SqliteLog::open(file)?, channel());
         // openraft stops once the thread has dropped a job.
         std::thread::spawn(move || {
-            write(table, &queue).unwrap_or_else(|error| eprintln!("the log has failed: {error}"))
+            write(table, &queue).unwrap_or_else(|error| eprintln!("the log has failed: {error}"));
         });
         Ok(Self { memory: Shared::default(), jobs })
     }
