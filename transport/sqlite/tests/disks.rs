@@ -31,11 +31,11 @@ fn databases(disk: usize) -> impl Iterator<Item = PathBuf> {
     directories.into_iter().flatten().flatten().map(|it| it.path().join("state.sqlite"))
 }
 
-/// Whether a database on this disk has applied an insertion. One that lags would stall once it is full.
-fn has_rows(disk: usize) -> bool {
+/// Whether a database on this disk has at least this many rows. One that lags would stall once it is full.
+fn has_rows(disk: usize, rows: u32) -> bool {
     databases(disk).any(|file| {
         Connection::open_with_flags(file, OpenFlags::SQLITE_OPEN_READ_ONLY)
-            .is_ok_and(|it| it.query_row("SELECT 1 FROM t", [], |_| Ok(())).is_ok())
+            .is_ok_and(|it| it.query_row("SELECT 1 FROM t LIMIT ?1, 1", [rows - 1], |_| Ok(())).is_ok())
     })
 }
 
@@ -92,8 +92,10 @@ async fn full_disks_refuse_a_large_deletion_with_advice_that_works() {
         return;
     }
     for group in GROUPS {
-        let cluster = Cluster::with_rows(group, 10_000).await;
+        // The deletion rewrites all 12 MB. SQLite's write-ahead log has room for 8 of them, and the command may take 3 more.
+        let cluster = Cluster::with_rows(group, 11_000).await;
         let call = async |sql: &str| cluster.client.call(&script(&[sql])).await;
+        until(async || (0..3).all(|at| has_rows(2 * at + usize::from(group.is_some()), 11_000))).await;
         // A node may still free some of its log.
         until(async || {
             cluster.disks.iter().for_each(|disk| fill(disk));
@@ -105,12 +107,14 @@ async fn full_disks_refuse_a_large_deletion_with_advice_that_works() {
             matches!(&refusal, Err(CallError::Refused(why)) if why.contains("split it up")),
             "{refusal:?}"
         );
+        let part = "DELETE FROM t WHERE rowid IN (SELECT rowid FROM t WHERE k % 2 LIMIT 15)";
         for _ in 0..200 {
-            call("DELETE FROM t WHERE rowid IN (SELECT rowid FROM t WHERE k % 2 LIMIT 15)").await.unwrap();
+            // The refused command or a snapshot may take the last bytes for a moment.
+            until(async || call(part).await.is_ok()).await;
         }
         assert_eq!(
             cluster.client.ask(&Select("SELECT count(*) FROM t".into())).await.unwrap().unwrap(),
-            "7000"
+            "8000"
         );
         assert!(cluster.nodes.iter().all(|node| node.handle().status().stalled.is_none()));
         cluster.stop().await;
@@ -178,7 +182,7 @@ async fn restart_without_a_free_byte<A: App>(new: fn() -> A) {
             group.ask(&Select("SELECT count(*) FROM t".into())).await.unwrap().unwrap()
         };
         insert().await;
-        until(async || has_rows(disk + 2)).await;
+        until(async || has_rows(disk + 2, 1)).await;
         assert_eq!(count(&nodes[2]).await, "1");
         for round in 0..4 {
             println!("{protocol:?}, round {round}");
@@ -285,7 +289,7 @@ async fn a_default_group_in_sqlite_is_read_and_replaced_although_no_node_has_a_f
     let mut nodes = <[_; 3]>::from(tokio::join!(start(0), start(1), start(2)));
     let (client, admin) = (open::<Plain>(&hosts, None).await, hosts.remote(3).admin());
     client.call(&script(&["INSERT INTO t (v) VALUES (1), (2)"])).await.unwrap();
-    until(async || (0..3).all(has_rows)).await;
+    until(async || (0..3).all(|disk| has_rows(disk, 1))).await;
     (0..3).for_each(|disk| take_each_byte(format!("/dev/shm/{disk}/ballast").as_ref()));
     // Each node restarts on its own disk, and then on a new one.
     for disk in 0..6 {
@@ -319,7 +323,7 @@ async fn a_group_that_full_disks_have_stalled_everywhere_moves_to_the_replacemen
     let mut nodes = <[_; 3]>::from(tokio::join!(start(0), start(1), start(2)));
     let (client, admin) = (open::<Plain>(&hosts, Some("other")).await, hosts.remote(3).admin());
     client.call(&script(&["INSERT INTO t (v) VALUES (1), (2)"])).await.unwrap();
-    until(async || (0..3).all(has_rows)).await;
+    until(async || (0..3).all(|disk| has_rows(disk, 1))).await;
     // Write locks keep a logged command from being applied before the disks are full.
     let locks = [0, 1, 2].map(|disk| Connection::open(databases(disk).next().unwrap()).unwrap());
     locks.iter().for_each(|it| it.execute_batch("BEGIN IMMEDIATE").unwrap());
@@ -402,7 +406,7 @@ async fn restart_before_the_first_command(is_full_at_stop: bool) {
 
         std::fs::remove_file(path(2, "ballast")).unwrap();
         client.call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.unwrap();
-        until(async || has_rows(disk + 2)).await;
+        until(async || has_rows(disk + 2, 1)).await;
         for node in &nodes {
             node.stop().await;
         }
