@@ -120,7 +120,7 @@ pub trait SqlApp: Sized + Send + 'static {
 /// Every replica holds back the result of a large command until the leader's *verdict* in the log accepts or
 /// refuses it. The leader refuses a command that exceeds `with_max_steps`, `with_max_duration` or
 /// `with_max_bytes`. It also refuses one that takes over three quarters of the leader's free disk space, or
-/// takes over half and leaves too little for a checkpoint. If a snapshot or another program has left a
+/// leaves too little for a checkpoint and for later deletions. If a snapshot or another program has left a
 /// command less than 384 KiB, the leader first retries for 5 s. A replica that has no room for an accepted
 /// command stalls alone.
 ///

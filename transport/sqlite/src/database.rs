@@ -7,6 +7,7 @@ mod differences;
 mod import;
 mod own_snapshot;
 mod shrinking;
+mod undone;
 mod unused;
 
 use core::cell::Cell;
@@ -493,7 +494,11 @@ impl Database {
     fn abandon(&mut self, error: Error) -> Error {
         self.monitor.witness().note(&error);
         let rolled_back = self.rollback().and_then(|()| {
-            if error.is_full() || self.extent == Extent::Excessive { self.truncate_log() } else { Ok(()) }
+            if error.is_full() || self.extent == Extent::Excessive {
+                self.cut_undone_pages()?;
+                self.truncate_log()?;
+            }
+            Ok(())
         });
         self.has_lost_commands = true;
         match rolled_back {

@@ -18,6 +18,8 @@ const TICK_SLACK: u64 = 250_000;
 const LEAST_VALUE_BYTES: u64 = 4096;
 /// A node admits commands only with this much free space. One that finds less has met another writer, such as a snapshot.
 const ADMITTED_BYTES: u64 = 384 << 10;
+/// A checkpoint must leave as much space as it takes, up to this.
+const SPARE_BYTES: u64 = 2 << 20;
 
 /// The steps of a small command, and the length of its values and rows.
 #[derive(Clone, Copy, Debug)]
@@ -92,11 +94,12 @@ impl Trial {
         if !self.may_give_up(counts) || self.watch.as_ref().is_some_and(|it| it.looked.elapsed() < PAUSE) {
             return Ok(());
         }
-        self.look()
+        self.look(0)
     }
 
-    /// The same without a pause, for a command that may be given up.
-    pub(crate) fn look(&mut self) -> Result<(), Error> {
+    /// The same without a pause, for a command that may be given up. It also fails unless a checkpoint can add this many bytes to the
+    /// database's file, and leave room for deletions.
+    pub(crate) fn look(&mut self, checkpoint_bytes: u64) -> Result<(), Error> {
         let directory = self.database.parent().unwrap_or(&self.database);
         let (now, free_bytes) = (Instant::now(), fs4::available_space(directory)?);
         let watch = self.watch.get_or_insert_with(|| Watch {
@@ -109,8 +112,9 @@ impl Trial {
         watch.looked = now;
         // A checkpoint may need as much space again as the write-ahead log. Temporary files are gone by then.
         let log_bytes = || std::fs::metadata(self.database.with_extension("sqlite-wal")).map(|it| it.len());
-        if watch.has_taken_half(free_bytes)
-            && (free_bytes < watch.free_bytes / 4 || log_bytes()? > free_bytes)
+        if free_bytes < checkpoint_bytes.saturating_add(checkpoint_bytes.min(SPARE_BYTES))
+            || watch.has_taken_half(free_bytes)
+                && (free_bytes < watch.free_bytes / 4 || log_bytes()? > free_bytes)
         {
             watch.left_bytes = Some(free_bytes);
             return Err(no_room());

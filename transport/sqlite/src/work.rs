@@ -92,8 +92,9 @@ impl Work {
     }
 
     /// See [`Trial::look`].
-    pub(crate) fn look(&mut self) -> Result<(), Error> {
-        self.trial.as_mut().map_or(Ok(()), Trial::look).inspect_err(|_| self.is_exhausted = true)
+    pub(crate) fn look(&mut self, checkpoint_bytes: u64) -> Result<(), Error> {
+        let looked = self.trial.as_mut().map_or(Ok(()), |it| it.look(checkpoint_bytes));
+        looked.inspect_err(|_| self.is_exhausted = true)
     }
 
     /// See [`Trial::was_crowded_out`].
