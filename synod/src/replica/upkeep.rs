@@ -1,5 +1,6 @@
 //! Looks after the disk of a running node, for all groups: it scrubs the files, replaces damaged ones, and watches the free space.
 
+pub(crate) mod claims;
 pub(crate) mod compaction;
 mod damage;
 mod full;

@@ -59,7 +59,7 @@ impl Rpc for Services {
             // Boxed, so that this future stays small.
             Request::Watch { after } => Ok(Box::pin(self.group.watch(&self.feed, after, None)).await),
             Request::Locks(request) => Box::pin(self.locks.request(&request)).await,
-            Request::Register(request) => Box::pin(self.log.register(&request)).await,
+            Request::Register(request) => Box::pin(self.log.register(&request, self.configured())).await,
             Request::Backup(request) => Box::pin(self.backups.request(&self.log, request)).await,
             Request::InGroup(group, request) => match (&self.groups, *request) {
                 (Some(groups), Request::Backup(it)) => {
@@ -104,15 +104,17 @@ impl Rpc for Services {
             return self.groups.as_ref()?.call_all(group, calls);
         }
         // These are the steps of `call` that may have to wait.
-        let may_wait = self.group.versions.differ()
-            || self.log.must_read_format(calls.owner.is_some())
-            || !self.configured().is_ready();
+        let may_wait = self.group.versions.differ() || self.log.must_read_format(calls.owner.is_some());
         if may_wait || self.check_replica().is_err() {
             return None;
         }
+        let claim = self.configured().at_once(calls.requests.iter().map(|it| it.len()))?;
         let is_valid = calls.requests.are_valid_for(self.log.app.id);
         let mut batch = ProposedBatch::new(&*self.group, calls, |request| self.check_call(request, is_valid));
-        Some(Box::pin(poll_fn(move |cx| batch.poll_next(cx, &*self.group))))
+        Some(Box::pin(poll_fn(move |cx| {
+            let _held = &claim;
+            batch.poll_next(cx, &*self.group)
+        })))
     }
 }
 
@@ -149,6 +151,7 @@ impl Services {
         // In format version 2, sessions have no owners.
         let is_migrated = (owner.is_some() || self.log.awaits_migration()) && self.log.is_migrated().await?;
         let _place = self.configured().prepare(&*self.group, &request).await?;
+        self.check_call(&request, true)?;
         Ok(self.group.call(owner.filter(|_| is_migrated), request).await)
     }
 

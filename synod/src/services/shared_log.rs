@@ -15,6 +15,7 @@ use super::registers::operation::{Change, MAX_BYTES, Operation, Outcome};
 use crate::net::rpc::Response;
 use crate::replica::app::erased::{AnyReplica, AppType, migration};
 use crate::replica::app::requests::Serve as _;
+use crate::replica::app::settings::Configured;
 use crate::replica::group::DefaultReplica;
 
 /// The application's log, as the built-in services use it. Each method's error is the response for the caller.
@@ -65,7 +66,7 @@ impl SharedLog {
         reply.ok_or_else(unreadable)
     }
 
-    pub(super) async fn register(&self, request: &[u8]) -> Result<Response, Response> {
+    pub(super) async fn register(&self, request: &[u8], app: Configured<'_>) -> Result<Response, Response> {
         let operation = Operation::decode(request)?;
         if operation.len() > MAX_BYTES {
             return Ok(Response::postcard(&Outcome::TooLarge(MAX_BYTES)));
@@ -78,6 +79,7 @@ impl SharedLog {
             return Ok(Response::postcard(&Outcome::Done { value, is_applied: true }));
         }
         self.group.require_leader()?;
+        let _place = app.place(&*self.group, request.len()).await;
         self.group
             .space
             .admit(|| matches!(operation.change, Change::Write(None) | Change::Swap { new: None, .. }))?;

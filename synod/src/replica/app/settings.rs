@@ -1,4 +1,7 @@
-//! Keeps the settings of an SQL application in its group's log up to date, so that a command means the same on all replicas.
+//! What a command waits for before it is proposed: a place among the commands in flight, and current settings in the log.
+//! With those settings, an SQL command means the same on all replicas.
+
+use std::iter::once;
 
 use bytes::Bytes;
 use synod_node::Consistency;
@@ -10,26 +13,32 @@ use super::requests::Serve;
 use crate::base::message::program::FORMAT_5;
 use crate::net::rpc::Response;
 use crate::replica::group::DefaultReplica;
+use crate::replica::upkeep::claims::Claim;
 
 /// How many entries one command waits for. Each has at least 256 KiB of the SQL that the log lacks, and more may be needed only because the
 /// database keeps growing.
 const MAX_ENTRIES: usize = 64;
 
-/// How many commands are proposed at once while they need verdicts. Reads wait only for those in the log.
-const JUDGED_IN_FLIGHT: usize = 3;
+/// How many commands are proposed at once while they need verdicts, or find no room to claim. Reads wait only for those in the log.
+const FEW_IN_FLIGHT: usize = 3;
+/// What a command is taken to change in a database, besides its own length. An SQL command may change 32 such pages.
+const PAGE_BYTES: u64 = 4096;
 
 /// Where the commands of a replica wait before they are proposed.
 pub(crate) struct SettingsTurn {
     /// One command at a time updates the settings.
     update: Mutex<()>,
-    judged: Semaphore,
+    few: Semaphore,
 }
 
 impl Default for SettingsTurn {
     fn default() -> Self {
-        Self { update: Mutex::new(()), judged: Semaphore::new(JUDGED_IN_FLIGHT) }
+        Self { update: Mutex::new(()), few: Semaphore::new(FEW_IN_FLIGHT) }
     }
 }
+
+/// What a command holds until it is applied.
+pub(crate) type Place<'a> = (Claim, Option<SemaphorePermit<'a>>);
 
 /// A replica whose application may have settings, and its node.
 pub(crate) struct Configured<'a> {
@@ -40,34 +49,58 @@ pub(crate) struct Configured<'a> {
 }
 
 impl<'a> Configured<'a> {
-    /// Returns once this client's request can be proposed. Keep the result until it is applied. After an error, the request has had no effect.
-    pub(crate) async fn prepare(
-        &self,
-        replica: &impl Serve,
-        request: &Bytes,
-    ) -> Result<Option<SemaphorePermit<'a>>, Response> {
-        if self.is_ready() {
-            return Ok(None);
+    /// Returns once this client's request can be proposed. After an error, the request has had no effect.
+    /// The disk may fill meanwhile, so check it again.
+    pub(crate) async fn prepare(&self, replica: &impl Serve, request: &Bytes) -> Result<Place<'a>, Response> {
+        if let Some(claim) = self.at_once(once(request.len())) {
+            return Ok((claim, None));
         }
         // Boxed, so that this future stays small.
         Box::pin(async {
-            let must_wait = || {
-                let status = replica.handle().status();
-                self.feed.condition().expects_verdicts() && status.leader == Some(status.id)
-            };
-            let place = if must_wait() {
-                self.turn.judged.acquire().await.ok().filter(|_| must_wait())
-            } else {
-                None
-            };
-            self.update(replica, request).await.map(|()| place)
+            let place = self.place(replica, request.len()).await;
+            if self.app.is_sql {
+                self.update(replica, request).await?;
+            }
+            Ok(place)
         })
         .await
     }
 
-    /// Whether [`prepare`](Self::prepare) returns at once.
-    pub(crate) fn is_ready(&self) -> bool {
-        !self.app.is_sql || self.holds() && !self.feed.condition().expects_verdicts()
+    /// The claim for requests of these lengths, if [`prepare`](Self::prepare) wouldn't wait for them.
+    pub(crate) fn at_once(&self, lengths: impl Iterator<Item = usize>) -> Option<Claim> {
+        if self.app.is_sql && !self.holds() { None } else { self.try_claim(lengths) }
+    }
+
+    /// Waits until a request of this length may be in flight.
+    pub(crate) async fn place(&self, replica: &impl Serve, len: usize) -> Place<'a> {
+        let try_claim = || {
+            let status = replica.handle().status();
+            if status.leader == Some(status.id) { self.try_claim(once(len)) } else { Some(Claim::default()) }
+        };
+        if let Some(claim) = try_claim() {
+            return (claim, None);
+        }
+        let permit = self.turn.few.acquire().await.ok();
+        match try_claim() {
+            Some(claim) => (claim, None),
+            None => (self.node.space.claims.overdraw(self.changed_bytes(once(len))).await, permit),
+        }
+    }
+
+    /// `None` while only a few commands may be in flight. Without a database, a node always has room to purge its logs.
+    fn try_claim(&self, lengths: impl Iterator<Item = usize>) -> Option<Claim> {
+        if self.feed.condition().expects_verdicts() {
+            None
+        } else if self.node.space.has_database() {
+            self.node.space.claims.try_claim(self.changed_bytes(lengths))
+        } else {
+            Some(Claim::default())
+        }
+    }
+
+    fn changed_bytes(&self, lengths: impl Iterator<Item = usize>) -> u64 {
+        let pages = if self.app.is_sql { 32 } else { 1 };
+        lengths.map(|it| it as u64 + pages * PAGE_BYTES).sum()
     }
 
     /// Whether this replica should [`refresh`](Self::refresh) the settings if it leads. No client comes before the command of a timer.

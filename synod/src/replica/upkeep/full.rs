@@ -3,6 +3,7 @@
 //! A leader with room learns of a follower's full disk within five election timeouts. A full disk has room
 //! again once the available space exceeds the limit by an eighth of the reserve.
 
+use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ use crate::storage::{Location, Monitor, Volume};
 
 /// The shortest pause between two snapshots that are meant to free space. The pause is also at least ten times as long as the last one took.
 const RECLAIM_PAUSE: Duration = Duration::from_secs(5);
+/// How long the log waits for such a snapshot to grow.
+const HOLD: Duration = Duration::from_secs(1);
 /// A disk with this many bytes to spare is measured only at that interval.
 const AMPLE: (u128, Duration) = (8 << 30, Duration::from_secs(1));
 
@@ -34,7 +37,7 @@ pub(super) async fn measure(upkeep: &DiskUpkeep, record: &SharedRecord) {
     let (node, mut has_failed) = (group.identity.id, false);
     let (health, mut asked) = (&group.changes.health, group.changes.health.asked.subscribe());
     loop {
-        let checkup = health.open_checkup();
+        let (checkup, finish_measurement) = (health.open_checkup(), group.space.claims.begin_measurement());
         let look = |it: &Monitor| Ok::<_, std::io::Error>((it.location.space()?, it.location.incidents()?));
         let (measured, was_full) = (upkeep.look(look).await, group.space.is_full(group.store.0));
         if let Some(error) = measured.as_ref().err().filter(|_| !has_failed) {
@@ -70,8 +73,10 @@ pub(super) async fn measure(upkeep: &DiskUpkeep, record: &SharedRecord) {
             _ => {}
         }
         group.space.note(group.store.0, is_full);
+        group.space.is_full_here.store(is_full, Ordering::Relaxed);
         health.set(Cause::DiskFull, is_full);
         group.space.set_limit(limit(group, upkeep.monitor.is_stalled()));
+        finish_measurement(group.space.free_bytes());
         gauges.set(f64::from(is_full), incidents as f64);
         if let Some(number) = checkup {
             upkeep.check_up(number, record).await;
@@ -80,6 +85,7 @@ pub(super) async fn measure(upkeep: &DiskUpkeep, record: &SharedRecord) {
         tokio::select! {
             biased;
             _ = asked.changed() => {}
+            () = group.space.claims.until_outdated() => {}
             () = group.ticks.next(if is_ample { AMPLE.1 } else { TICK }) => {}
         }
     }
@@ -111,13 +117,27 @@ pub(super) async fn reclaim(upkeep: &DiskUpkeep, replica: &LocalReplica) {
         if !upkeep.group.space.is_full(upkeep.group.store.0) || !replica.can_purge() {
             continue;
         }
-        // Hold back writes to the log. They could otherwise take the space that the snapshot needs, and then nothing could ever be purged.
-        let (begun, hold) = (Instant::now(), upkeep.monitor.hold_log());
-        if let Err(error) = replica.compact(true).await {
-            tracing::debug!(%error, "cannot free the space of the log");
+        let begun = Instant::now();
+        tokio::select! {
+            biased;
+            never = hold_log(upkeep, replica) => match never {},
+            compacted = replica.compact(true) => if let Err(error) = compacted {
+                tracing::debug!(%error, "cannot free the space of the log");
+            }
         }
-        drop(hold);
         sleep(RECLAIM_PAUSE.max(begun.elapsed() * 10)).await;
+    }
+}
+
+/// Keeps the log from taking the space that a snapshot needs, because then nothing could ever be purged.
+/// A snapshot that doesn't grow may be waiting for the log, such as for a verdict, so the log goes on until it does.
+async fn hold_log(upkeep: &DiskUpkeep, replica: &LocalReplica) -> Infallible {
+    let mut is_growing = true;
+    loop {
+        let (before, _hold) =
+            (replica.stored.snapshot_progress(), is_growing.then(|| upkeep.monitor.hold_log()));
+        sleep(HOLD).await;
+        is_growing = replica.stored.snapshot_progress() != before;
     }
 }
 

@@ -27,6 +27,7 @@ use synod_transport::store::StoreError;
 use synod_wal::WalError;
 use tokio::sync::watch;
 
+use super::claims::Claims;
 use crate::base::error::StartError;
 use crate::net::rpc::Response;
 use crate::replica::app::erased::AppType;
@@ -39,6 +40,8 @@ const SQL_COMMAND_BYTES: u64 = 384 << 10;
 pub(crate) struct Space {
     /// Whether `state` has a limit. This copy lets a write skip the mutex while there is none.
     is_limited: AtomicBool,
+    /// Whether `state` has this node's disk as full, for the same reason.
+    pub(crate) is_full_here: AtomicBool,
     state: Mutex<State>,
     /// How far [`free_bytes`](Self::free_bytes) is below the largest number, so that the default is no limit.
     missing_bytes: AtomicU64,
@@ -47,6 +50,7 @@ pub(crate) struct Space {
     has_database: AtomicBool,
     /// The disk counts as full with fewer free bytes than this.
     pub(in crate::replica) reserved: Arc<AtomicU64>,
+    pub(in crate::replica) claims: Claims,
     /// Whether the shared log has outgrown its part of the disk, and snapshots are shortening it.
     pub(crate) is_crowded: watch::Sender<bool>,
 }
@@ -109,7 +113,11 @@ impl Space {
 
     /// With a smaller reserve, a command could stall a database before the disk counts as full.
     pub(super) fn least_reserve_bytes(&self) -> u64 {
-        if self.has_database.load(Ordering::Relaxed) { SQL_COMMAND_BYTES } else { 0 }
+        if self.has_database() { SQL_COMMAND_BYTES } else { 0 }
+    }
+
+    pub(in crate::replica) fn has_database(&self) -> bool {
+        self.has_database.load(Ordering::Relaxed)
     }
 
     /// Notes that a replica has a database. The result tells whether there is room for the commands of its timers.

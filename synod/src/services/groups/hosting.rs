@@ -136,7 +136,6 @@ impl Hosting {
             misplaced: Default::default(),
             may_have_garbage: true.into(),
             bytes_in_flight: in_flight::InFlight::default(),
-            is_disk_full: false.into(),
             has_worked: false.into(),
             redirects: 0.into(),
         });

@@ -1,20 +1,26 @@
 //! Nodes on file systems of 64 MiB, of which 8 MiB are the reserve.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::time::Duration;
 
 use synod::CallError;
-use synod_kit::output;
+use tokio::task::JoinSet;
 
 use super::damage::Harm;
 use super::running::leave_behind;
 use super::site::{Case, Site, Stored};
 use crate::container::{is_inside, take_each_byte};
+use crate::disks::free_bytes;
 use crate::groups::until;
+use crate::limits::counting;
 use crate::support::script;
 
 in_each_case!(
     a_database_fills_most_of_its_disk_and_a_small_deletion_makes_room,
+    many_long_commands_leave_room_for_deletions,
+    many_commands_that_generate_their_rows_leave_room_for_deletions,
+    many_commands_leave_room_for_deletions_on_three_nodes,
+    deletions_get_their_verdicts_while_a_full_node_frees_its_log,
     a_node_without_a_free_byte_restarts_and_catches_up,
     a_sender_without_room_refuses_with_the_sizes,
     a_new_node_without_room_refuses_with_the_sizes,
@@ -34,9 +40,7 @@ fn ballast(at: usize) -> PathBuf {
 }
 
 fn leave_free(at: usize, mebibytes: usize) {
-    let disk = format!("/dev/shm/{at}");
-    let blocks = output(Command::new("stat").args(["--file-system", "--format=%a", &disk])).unwrap();
-    let free = blocks.trim().parse::<usize>().unwrap() * 4096;
+    let free = free_bytes(&Path::new("/dev/shm").join(at.to_string()));
     std::fs::write(ballast(at), vec![1; free - (mebibytes << 20)]).unwrap();
 }
 
@@ -74,6 +78,72 @@ async fn a_database_fills_most_of_its_disk_and_a_small_deletion_makes_room(case:
     }
     until(async || client.call(&insert).await.is_ok()).await;
     site.has_only_markers().await;
+}
+
+async fn many_long_commands_leave_room_for_deletions(case: Case) {
+    flood(case, 1, format!("INSERT INTO t (v) VALUES ('{}')", "x".repeat(200_000))).await;
+}
+
+async fn many_commands_that_generate_their_rows_leave_room_for_deletions(case: Case) {
+    flood(case, 1, "INSERT INTO t (v) VALUES (randomblob(100000))".to_owned()).await;
+}
+
+async fn many_commands_leave_room_for_deletions_on_three_nodes(case: Case) {
+    flood(case, 3, format!("{} INSERT INTO t (v) SELECT randomblob(13000) FROM n", counting(80))).await;
+}
+
+/// Fills the disks with writers whose first commands alone wouldn't fit, and then deletes rows.
+async fn flood(case: Case, nodes: usize, insert: String) {
+    if !is_inside() {
+        return;
+    }
+    let site = filled(case, nodes, 20).await;
+    let (mut writers, client) = (JoinSet::new(), site.client().await);
+    for _ in 0..200 {
+        let (client, insert) = (site.client().await, script(&[&insert]));
+        writers.spawn(async move {
+            loop {
+                match client.call(&insert).await {
+                    Ok(_) => {}
+                    Err(CallError::DiskFull(_)) => break,
+                    Err(CallError::Refused(why)) if why.contains("free disk space") => break,
+                    Err(error) => panic!("{error}"),
+                }
+            }
+        });
+    }
+    writers.join_all().await;
+    let delete = script(&["DELETE FROM t WHERE k IN (SELECT k FROM t LIMIT 200)"]);
+    for _ in 0..60 {
+        client.call(&delete).await.unwrap();
+    }
+    until(async || client.call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.is_ok()).await;
+    site.agree().await;
+    assert!(!site.log.text().contains("stalled"));
+}
+
+/// A snapshot waits for the verdict, and the verdict may need a new segment of the log.
+async fn deletions_get_their_verdicts_while_a_full_node_frees_its_log(case: Case) {
+    if !is_inside() {
+        return;
+    }
+    let mut site = Site::at(case, Path::new("/dev/shm"));
+    // With a smaller reserve, the later commands would wait for new limits instead of entering the log.
+    site.options = |it| it.disk.reserve_bytes = Some(52 << 20);
+    let site = site.filled(1).await;
+    let client = site.client().await;
+    client.call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.unwrap();
+    let slow = script(&[&format!("DELETE FROM t WHERE k > ({} SELECT max(i) FROM n)", counting(10_000_000))]);
+    let long = script(&[&format!("DELETE FROM t WHERE v = '{}'", "x".repeat(900_000))]);
+    let fill_segment = async {
+        // By then, the slow command is running.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        leave_free(0, 51);
+        site.shows(0, "the disk is full").await;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        tokio::try_join!(client.call(&long), client.call(&long))
+    };
+    tokio::try_join!(client.call(&slow), fill_segment).unwrap();
 }
 
 /// Registers that wait for room exist only in the log, so no marker may cover them.

@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use synod_membership::configuration::Configuration;
 use synod_mux::Multiplexer;
@@ -29,7 +30,7 @@ impl Deref for DefaultGroup {
 impl DefaultGroup {
     /// Whether this node's disk is full.
     pub(super) fn is_full(&self) -> bool {
-        self.space.is_full(self.store.0)
+        self.space.is_full_here.load(Relaxed)
     }
 
     /// Returns once the node has finished joining.

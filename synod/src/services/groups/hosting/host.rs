@@ -52,7 +52,6 @@ pub(super) struct GroupHost {
     pub(super) may_have_garbage: AtomicBool,
     /// The bytes that the requests in progress count against `max_bytes_in_flight`.
     pub(super) bytes_in_flight: InFlight,
-    pub(super) is_disk_full: AtomicBool,
     /// Whether a replica may have written to the shared log since the label's generation was last advanced.
     pub(super) has_worked: AtomicBool,
     /// Counts redirects, so that they go to each replica in turn.

@@ -128,7 +128,7 @@ fn registration(host: &GroupHost) -> Option<Change> {
         zone,
         capacity,
         kinds: host.kinds.clone(),
-        is_full: host.is_disk_full.load(Relaxed),
+        is_full: host.default.is_full(),
     };
     let is_known = catalog.read(|it| it.hosts.get(id).is_some_and(|it| it.offer == offer));
     (!is_known).then_some(Change::Register { cluster: identity.cluster.0, host: *id, offer })

@@ -101,7 +101,6 @@ impl GroupHost {
         // These are the steps of `call` that may have to wait.
         let may_wait = self.default.space.is_pacing()
             || self.default.versions.differ()
-            || !self.configured(&replica).is_ready()
             || calls.requests.iter().any(|it| take_fence(it).is_some());
         let admitted = self.count(
             replica,
@@ -111,10 +110,14 @@ impl GroupHost {
         if may_wait || !admitted.fits {
             return None;
         }
+        let claim = self.configured(&admitted.replica).at_once(calls.requests.iter().map(|it| it.len()))?;
         let is_valid = calls.requests.are_valid_for(admitted.replica.kind.app.id);
         let check = |request: &[u8]| self.check_call(&admitted.replica, request, is_valid);
         let mut batch = ProposedBatch::new(&admitted.hosted(), calls, check);
-        Some(Box::pin(poll_fn(move |cx| batch.poll_next(cx, &admitted.hosted()))))
+        Some(Box::pin(poll_fn(move |cx| {
+            let _held = &claim;
+            batch.poll_next(cx, &admitted.hosted())
+        })))
     }
 
     fn check_call(&self, replica: &GroupReplica, request: &[u8], is_valid: bool) -> Result<(), Response> {
@@ -123,7 +126,7 @@ impl GroupHost {
             (replica.kind.app.validate)(request)
                 .map_err(|why| self.unknown_command(replica.key.group(), why))?;
         }
-        if (self.is_disk_full.load(Relaxed) || self.default.space.would_stall(&replica.kind.app))
+        if (self.default.is_full() || self.default.space.would_stall(&replica.kind.app))
             && replica.local.leads()
             && !self.default.space.reserve_admits(&replica.kind.app, request)
         {
@@ -151,6 +154,7 @@ impl GroupHost {
             self.default.versions.admit(&self.default.changes, needs).await?;
         }
         let _place = self.configured(replica).prepare(&Hosted(self, replica), &request).await?;
+        self.check_call(replica, &request, true)?;
         if let Some((fence, unfenced)) = fenced {
             let (fence, unfenced) = (request.slice_ref(fence), owned(owner.as_deref(), unfenced)?);
             if let Some(response) = Box::pin(self.call_while_held(replica, fence, unfenced)).await? {

@@ -79,7 +79,6 @@ impl GroupUpkeep {
         gauge!(GROUP_REPLICAS, "node" => node.clone(), "state" => "failed").set(failed as f64);
         gauge!(GROUPS, "node" => node.clone()).set(self.host.catalog.read(|it| it.groups.len()) as f64);
         let is_full = self.host.default.is_full();
-        self.host.is_disk_full.store(is_full, Relaxed);
         while self.compaction.try_join_next().is_some() {}
         if self.compaction.is_empty() && (std::mem::take(&mut self.is_stale) || is_full) {
             let sizes = factory.stores.sizes();
@@ -181,7 +180,7 @@ fn longest(
     keep_bytes: u64,
 ) -> Option<Vec<(LocalReplica, bool)>> {
     let sum = |sizes: &[(u64, u64)]| sizes.iter().map(|(_, bytes)| bytes).sum::<u64>();
-    if sum(&sizes) > limit && !host.is_disk_full.load(Relaxed) {
+    if sum(&sizes) > limit && !host.default.is_full() {
         // A marker would make a transfer begin again, perhaps for ever. The driver limits such a log itself.
         let replicas = host.replicas();
         sizes.retain(|(key, _)| !replicas.get(&Key(*key)).is_some_and(|it| it.local.serves_transfer()));
