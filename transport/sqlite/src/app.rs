@@ -120,9 +120,9 @@ pub trait SqlApp: Sized + Send + 'static {
 /// Every replica holds back the result of a large command until the leader's *verdict* in the log accepts or
 /// refuses it. The leader refuses a command that exceeds `with_max_steps`, `with_max_duration` or
 /// `with_max_bytes`. It also refuses one that takes over three quarters of the leader's free disk space, or
-/// leaves too little for a checkpoint and for later deletions. If a snapshot or another program has left a
-/// command less than 384 KiB, the leader first retries for 5 s. A replica that has no room for an accepted
-/// command stalls alone.
+/// leaves too little for a checkpoint. Unless a command [frees space](SqlApp::frees_space), it must also leave
+/// up to 2 MiB for deletions. If a snapshot or another program has left a command less than 384 KiB, the
+/// leader first retries for 5 s. A replica that has no room for an accepted command stalls alone.
 ///
 /// A command is large if it runs a migration or `ANALYZE`, if it or any trigger copies a whole table with
 /// `SELECT *`, or if it exceeds a bound on its steps or on the length of a value or row. Those bounds grow

@@ -266,9 +266,9 @@ impl Database {
         self.set_deterministic_dates(true)?;
         if self.is_restoring {
             self.configure(false)?;
-            self.truncate_log()?;
-        } else if self.extent == Extent::Large {
-            self.truncate_log()?;
+        }
+        if self.is_restoring || self.extent == Extent::Large {
+            self.free_undone_pages()?;
         }
         self.load()?;
         (self.has_lost_commands, self.has_rolled_back) = (false, true);
@@ -495,10 +495,10 @@ impl Database {
         self.monitor.witness().note(&error);
         let rolled_back = self.rollback().and_then(|()| {
             if error.is_full() || self.extent == Extent::Excessive {
-                self.cut_undone_pages()?;
-                self.truncate_log()?;
+                self.free_undone_pages()
+            } else {
+                Ok(())
             }
-            Ok(())
         });
         self.has_lost_commands = true;
         match rolled_back {

@@ -159,7 +159,7 @@ fn written_bytes() -> Option<u64> {
 
 pub(crate) fn no_room() -> Error {
     Error::refused(
-        "the SQL needs more than half of the leader's free disk space; end its recursion, split it up, or free space",
+        "the SQL needs too much of the leader's free disk space; end its recursion, split it up, or free space",
     )
 }
 

@@ -581,3 +581,23 @@ fn a_command_that_outgrows_the_disk_leaves_room_for_the_checkpoint() {
         assert_eq!(rig.query("SELECT * FROM pragma_integrity_check"), "ok");
     }
 }
+
+#[synod_slow::slow]
+#[test]
+fn a_command_is_refused_if_another_writer_has_taken_the_room_for_the_checkpoint() {
+    if !is_inside() {
+        return;
+    }
+    let disk = Path::new("/dev/shm/0");
+    let mut rig = Rig::<Plain>::open(app(), tempfile::tempdir_in(disk).unwrap()).unwrap();
+    rig.free_bytes = Some(64 << 20);
+    for _ in 0..4 {
+        rig.run("INSERT INTO t (v) VALUES (randomblob(450000))");
+    }
+    std::fs::write(disk.join("ballast"), vec![1; free_bytes(disk) - (2 << 20)]).unwrap();
+    let insert = "INSERT INTO t (v) VALUES (randomblob(100000))";
+    rig.assert_refuses(insert, "free disk space");
+    rig.run("DELETE FROM t WHERE k = 1");
+    std::fs::remove_file(disk.join("ballast")).unwrap();
+    rig.run(insert);
+}

@@ -10,7 +10,7 @@ use synod_service::internal::{Attempt, Extent, refused_after_rollback};
 use super::Database;
 use crate::counters::Counters;
 use crate::error::Error;
-use crate::growth::{PAGE_BYTES, Size, too_large};
+use crate::growth::{Size, too_large};
 use crate::limits::Limits;
 use crate::rules::Rules;
 use crate::syntax::Writes;
@@ -189,12 +189,6 @@ impl Database {
         self.tx.connection.cache_flush()?;
         let checkpoint_bytes = if needs.frees_space { 0 } else { self.checkpoint_bytes()? };
         self.tx.guard.lock().work.look(checkpoint_bytes)
-    }
-
-    /// How much the database's file grows when it takes the pages of the write-ahead log.
-    fn checkpoint_bytes(&self) -> Result<u64, Error> {
-        let pages: u64 = self.tx.connection.query_row("/*synod*/ PRAGMA page_count", [], |row| row.get(0))?;
-        Ok(pages.saturating_mul(PAGE_BYTES).saturating_sub(std::fs::metadata(&self.source.path)?.len()))
     }
 
     fn prepare_transaction(&mut self) -> Result<(), Error> {

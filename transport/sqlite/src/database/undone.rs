@@ -8,6 +8,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 
 use super::Database;
 use crate::error::Error;
+use crate::growth::PAGE_BYTES;
 
 const HEADER_BYTES: u64 = 32;
 const FRAME_HEADER_BYTES: u64 = 24;
@@ -17,17 +18,37 @@ const PAGE_SIZE_AT: u64 = 8;
 const COMMIT_AT: u64 = 4;
 
 impl Database {
-    /// Cuts the write-ahead log off after its last commit. No transaction may be open.
-    pub(super) fn cut_undone_pages(&self) -> Result<(), Error> {
-        if self.has_left_wal {
+    /// Follows a rollback. It frees what it can, because even a full disk must not keep the leader from refusing a command.
+    pub(super) fn free_undone_pages(&self) -> Result<(), Error> {
+        if !self.has_left_wal {
+            if let Err(error) = self.cut_after_last_commit() {
+                tracing::warn!(%error, "cannot shorten SQLite's write-ahead log");
+            }
+            if !self.tx.connection.is_autocommit() {
+                self.tx.connection.execute_batch("ROLLBACK")?;
+            }
+        }
+        // A checkpoint that doesn't fit would only take the room for deletions.
+        let directory = self.source.path.parent().unwrap_or(&self.source.path);
+        if self.checkpoint_bytes()? > fs4::available_space(directory)? {
             return Ok(());
         }
-        // The write lock keeps other programs from appending. SQLite has no lock on this file, which closing it would release.
+        self.truncate_log().or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
+    }
+
+    /// How much the database's file grows when it takes the pages of the write-ahead log.
+    pub(super) fn checkpoint_bytes(&self) -> Result<u64, Error> {
+        let pages: u64 = self.tx.connection.query_row("/*synod*/ PRAGMA page_count", [], |row| row.get(0))?;
+        Ok(pages.saturating_mul(PAGE_BYTES).saturating_sub(std::fs::metadata(&self.source.path)?.len()))
+    }
+
+    /// Leaves a transaction open. Its write lock keeps other programs from appending meanwhile.
+    fn cut_after_last_commit(&self) -> Result<(), Error> {
         self.begin()?;
-        let log = File::options().read(true).write(true).open(self.source.path.with_extension("sqlite-wal"));
-        let cut = log.and_then(|log| log.set_len(committed_len(&log)?));
-        self.tx.connection.execute_batch("ROLLBACK")?;
-        Ok(cut?)
+        // SQLite has no lock on this file, so closing it releases none.
+        let log =
+            File::options().read(true).write(true).open(self.source.path.with_extension("sqlite-wal"))?;
+        Ok(log.set_len(committed_len(&log)?)?)
     }
 }
 
