@@ -137,7 +137,7 @@ fn drive<L: ReplicatedLog<History> + Send + 'static, M: Runs<L> + Send + 'static
     if let Some(trace) = trace {
         host.record_to(Box::new(trace));
     }
-    let reusable_bytes = service.reusable_bytes();
+    let (reusable_bytes, condition) = (service.reusable_bytes(), service.condition.clone());
     let (handle, driver) = synod_node::start(host, network, service, common.driver);
     let mut driver = driver.with_snapshots(snapshots).with_checked_clock(common.clock.reader());
     if let Some((services, snapshots)) = &common.workers {
@@ -150,5 +150,6 @@ fn drive<L: ReplicatedLog<History> + Send + 'static, M: Runs<L> + Send + 'static
     if environment.is_simulated() {
         driver = driver.without_threads();
     }
-    (LocalReplica { handle, stored, view, control: Arc::new(driver.control()) }, Box::pin(driver.run()))
+    let control = Arc::new(driver.control());
+    (LocalReplica { handle, stored, view, control, condition }, Box::pin(driver.run()))
 }

@@ -79,7 +79,7 @@ impl SharedLog {
             return Ok(Response::postcard(&Outcome::Done { value, is_applied: true }));
         }
         self.group.require_leader()?;
-        let _place = app.place(&*self.group, request.len()).await;
+        let _place = app.prepare_register(&*self.group, request.len()).await;
         self.group
             .space
             .admit(|| matches!(operation.change, Change::Write(None) | Change::Swap { new: None, .. }))?;

@@ -21,7 +21,7 @@ const MAX_ENTRIES: usize = 64;
 
 /// How many commands are proposed at once while they need verdicts, or find no room to claim. Reads wait only for those in the log.
 const FEW_IN_FLIGHT: usize = 3;
-/// What a command is taken to change in a database, besides its own length. An SQL command may change 32 such pages.
+/// A command is assumed to change one page of a database, besides its own length. An SQL command is assumed to change 32.
 const PAGE_BYTES: u64 = 4096;
 
 /// Where the commands of a replica wait before they are proposed.
@@ -57,7 +57,8 @@ impl<'a> Configured<'a> {
         }
         // Boxed, so that this future stays small.
         Box::pin(async {
-            let place = self.place(replica, request.len()).await;
+            let bytes = self.changed_bytes(once(request.len()));
+            let place = self.place(replica, bytes, || self.claim_for_commands(bytes)).await;
             if self.app.is_sql {
                 self.update(replica, request).await?;
             }
@@ -68,14 +69,29 @@ impl<'a> Configured<'a> {
 
     /// The claim for requests of these lengths, if [`prepare`](Self::prepare) wouldn't wait for them.
     pub(crate) fn at_once(&self, lengths: impl Iterator<Item = usize>) -> Option<Claim> {
-        if self.app.is_sql && !self.holds() { None } else { self.try_claim(lengths) }
+        if self.app.is_sql && !self.holds() {
+            None
+        } else {
+            self.claim_for_commands(self.changed_bytes(lengths))
+        }
     }
 
-    /// Waits until a request of this length may be in flight.
-    pub(crate) async fn place(&self, replica: &impl Serve, len: usize) -> Place<'a> {
+    /// Waits until a register's write of this length may be in flight. It needs no settings and no verdict.
+    pub(crate) async fn prepare_register(&self, replica: &impl Serve, len: usize) -> Place<'a> {
+        let bytes = len as u64 + PAGE_BYTES;
+        self.place(replica, bytes, || self.node.space.try_claim(bytes)).await
+    }
+
+    /// While `try_claim` fails, a leader proposes only a few requests at a time.
+    async fn place(
+        &self,
+        replica: &impl Serve,
+        bytes: u64,
+        try_claim: impl Fn() -> Option<Claim>,
+    ) -> Place<'a> {
         let try_claim = || {
             let status = replica.handle().status();
-            if status.leader == Some(status.id) { self.try_claim(once(len)) } else { Some(Claim::default()) }
+            if status.leader == Some(status.id) { try_claim() } else { Some(Claim::default()) }
         };
         if let Some(claim) = try_claim() {
             return (claim, None);
@@ -83,19 +99,12 @@ impl<'a> Configured<'a> {
         let permit = self.turn.few.acquire().await.ok();
         match try_claim() {
             Some(claim) => (claim, None),
-            None => (self.node.space.claims.overdraw(self.changed_bytes(once(len))).await, permit),
+            None => (self.node.space.claims.overdraw(bytes).await, permit),
         }
     }
 
-    /// `None` while only a few commands may be in flight. Without a database, a node always has room to purge its logs.
-    fn try_claim(&self, lengths: impl Iterator<Item = usize>) -> Option<Claim> {
-        if self.feed.condition().expects_verdicts() {
-            None
-        } else if self.node.space.has_database() {
-            self.node.space.claims.try_claim(self.changed_bytes(lengths))
-        } else {
-            Some(Claim::default())
-        }
+    fn claim_for_commands(&self, bytes: u64) -> Option<Claim> {
+        if self.feed.condition().expects_verdicts() { None } else { self.node.space.try_claim(bytes) }
     }
 
     fn changed_bytes(&self, lengths: impl Iterator<Item = usize>) -> u64 {

@@ -1,9 +1,11 @@
 //! Keeps the commands in flight from filling the disk between two measurements of its free space.
 //!
 //! A committed command has to be applied, so the leader must hold it back before the log. On a node with a
-//! database, each command claims room from then until the first measurement after its reply.
+//! database, each command claims space from its admission until the first measurement after its reply.
 //!
-//! The claims may add up to a quarter of the free space. Beyond that, each replica proposes three commands at a time.
+//! The claims may add up to a quarter of the free space. Beyond that, each replica proposes three commands at
+//! a time, so that no group can starve another. Followers claim nothing, and a claim ends early if its caller
+//! goes away. The reserve has to cover those commands.
 
 use std::time::Duration;
 
@@ -34,7 +36,7 @@ impl Ledger {
     }
 }
 
-/// Room for commands. Drop it once they are applied.
+/// Room for commands. Keep it until their replies.
 #[derive(Default)]
 pub(crate) struct Claim(Option<(Claims, u64)>);
 

@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, TryFutureExt as _};
 use synod_node::internal::{Stage, Storing};
 use synod_node::{Consistency, Handle, SnapshotError};
 use synod_replica::internal::view::View;
-use synod_service::internal::Feed;
+use synod_service::internal::{Condition, Feed};
 use synod_transport::store::SnapshotMeta;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -33,11 +33,17 @@ pub(crate) struct LocalReplica {
     pub(crate) stored: Arc<Stored>,
     pub(crate) view: watch::Receiver<View>,
     pub(crate) control: Arc<dyn Operate>,
+    /// The condition of its database, if it has one.
+    pub(in crate::replica) condition: Option<Condition>,
 }
 
 impl LocalReplica {
     pub(crate) fn leads(&self) -> bool {
         self.view.borrow().standing.situation.is_some()
+    }
+
+    pub(super) fn awaits_verdict(&self) -> bool {
+        self.condition.as_ref().is_some_and(|it| it.undecided().is_some())
     }
 
     pub(crate) fn storing(&self) -> Storing {

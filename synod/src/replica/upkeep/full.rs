@@ -26,8 +26,6 @@ use crate::storage::{Location, Monitor, Volume};
 
 /// The shortest pause between two snapshots that are meant to free space. The pause is also at least ten times as long as the last one took.
 const RECLAIM_PAUSE: Duration = Duration::from_secs(5);
-/// How long the log waits for such a snapshot to grow.
-const HOLD: Duration = Duration::from_secs(1);
 /// A disk with this many bytes to spare is measured only at that interval.
 const AMPLE: (u128, Duration) = (8 << 30, Duration::from_secs(1));
 
@@ -130,14 +128,14 @@ pub(super) async fn reclaim(upkeep: &DiskUpkeep, replica: &LocalReplica) {
 }
 
 /// Keeps the log from taking the space that a snapshot needs, because then nothing could ever be purged.
-/// A snapshot that doesn't grow may be waiting for the log, such as for a verdict, so the log goes on until it does.
+/// But a snapshot can't begin while a command waits for its verdict, which needs the log.
 async fn hold_log(upkeep: &DiskUpkeep, replica: &LocalReplica) -> Infallible {
-    let mut is_growing = true;
+    let mut _hold = Some(upkeep.monitor.hold_log());
     loop {
-        let (before, _hold) =
-            (replica.stored.snapshot_progress(), is_growing.then(|| upkeep.monitor.hold_log()));
-        sleep(HOLD).await;
-        is_growing = replica.stored.snapshot_progress() != before;
+        let before = replica.stored.snapshot_progress();
+        sleep(TICK).await;
+        let needs_log = replica.awaits_verdict() && replica.stored.snapshot_progress() == before;
+        _hold = (!needs_log).then(|| upkeep.monitor.hold_log());
     }
 }
 

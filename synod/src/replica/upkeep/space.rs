@@ -27,7 +27,7 @@ use synod_transport::store::StoreError;
 use synod_wal::WalError;
 use tokio::sync::watch;
 
-use super::claims::Claims;
+use super::claims::{Claim, Claims};
 use crate::base::error::StartError;
 use crate::net::rpc::Response;
 use crate::replica::app::erased::AppType;
@@ -113,11 +113,15 @@ impl Space {
 
     /// With a smaller reserve, a command could stall a database before the disk counts as full.
     pub(super) fn least_reserve_bytes(&self) -> u64 {
-        if self.has_database() { SQL_COMMAND_BYTES } else { 0 }
+        if self.has_database.load(Ordering::Relaxed) { SQL_COMMAND_BYTES } else { 0 }
     }
 
-    pub(in crate::replica) fn has_database(&self) -> bool {
-        self.has_database.load(Ordering::Relaxed)
+    /// See [`Claims::try_claim`]. A node without a database claims nothing: its states need no disk to apply a command.
+    pub(in crate::replica) fn try_claim(&self, changed_bytes: u64) -> Option<Claim> {
+        match self.has_database.load(Ordering::Relaxed) {
+            true => self.claims.try_claim(changed_bytes),
+            false => Some(Claim::default()),
+        }
     }
 
     /// Notes that a replica has a database. The result tells whether there is room for the commands of its timers.
