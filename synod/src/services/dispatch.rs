@@ -108,7 +108,7 @@ impl Rpc for Services {
         if may_wait || self.check_replica().is_err() {
             return None;
         }
-        let claim = self.configured().at_once(calls.requests.iter().map(|it| it.len()))?;
+        let claim = self.configured().at_once(calls.requests.iter().map(<[u8]>::len))?;
         let is_valid = calls.requests.are_valid_for(self.log.app.id);
         let mut batch = ProposedBatch::new(&*self.group, calls, |request| self.check_call(request, is_valid));
         Some(Box::pin(poll_fn(move |cx| {

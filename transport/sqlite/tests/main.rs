@@ -29,6 +29,8 @@ mod reads;
 mod repair;
 #[cfg(target_os = "linux")]
 mod reserve;
+#[cfg(target_os = "linux")]
+mod room;
 mod scripts;
 mod snapshots;
 mod support;

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use synod::CallError;
+use synod_sqlite::rusqlite::Connection;
 use tokio::task::JoinSet;
 
 use super::damage::Harm;
@@ -131,19 +132,29 @@ async fn deletions_get_their_verdicts_while_a_full_node_frees_its_log(case: Case
     // With a smaller reserve, the later commands would wait for new limits instead of entering the log.
     site.options = |it| it.disk.reserve_bytes = Some(52 << 20);
     let site = site.filled(1).await;
-    let client = site.client().await;
-    client.call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.unwrap();
+    let (client, slow_client) = (site.client().await, site.client().await);
+    slow_client.call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.unwrap();
     let slow = script(&[&format!("DELETE FROM t WHERE k > ({} SELECT max(i) FROM n)", counting(10_000_000))]);
     let long = script(&[&format!("DELETE FROM t WHERE v = '{}'", "x".repeat(900_000))]);
-    let fill_segment = async {
-        // By then, the slow command is running.
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        leave_free(0, 51);
-        site.shows(0, "the disk is full").await;
-        tokio::time::sleep(Duration::from_millis(500)).await;
-        tokio::try_join!(client.call(&long), client.call(&long))
-    };
-    tokio::try_join!(client.call(&slow), fill_segment).unwrap();
+    let mut running = tokio::spawn(async move { slow_client.call(&slow).await });
+    until(async || running.is_finished() || is_writing(&site)).await;
+    leave_free(0, 51);
+    site.shows(0, "the disk is full").await;
+    // Within this time, the node holds back its log for a snapshot.
+    let early = tokio::time::timeout(Duration::from_millis(500), &mut running).await;
+    tokio::try_join!(client.call(&long), client.call(&long)).unwrap();
+    match early {
+        Ok(ended) => ended,
+        Err(_) => running.await,
+    }
+    .unwrap()
+    .unwrap();
+}
+
+fn is_writing(site: &Site) -> bool {
+    let connection = Connection::open(site.database(0).unwrap().join("state.sqlite")).unwrap();
+    connection.busy_timeout(Duration::ZERO).unwrap();
+    connection.execute_batch("BEGIN IMMEDIATE; ROLLBACK").is_err()
 }
 
 /// Registers that wait for room exist only in the log, so no marker may cover them.

@@ -110,7 +110,7 @@ impl GroupHost {
         if may_wait || !admitted.fits {
             return None;
         }
-        let claim = self.configured(&admitted.replica).at_once(calls.requests.iter().map(|it| it.len()))?;
+        let claim = self.configured(&admitted.replica).at_once(calls.requests.iter().map(<[u8]>::len))?;
         let is_valid = calls.requests.are_valid_for(admitted.replica.kind.app.id);
         let check = |request: &[u8]| self.check_call(&admitted.replica, request, is_valid);
         let mut batch = ProposedBatch::new(&admitted.hosted(), calls, check);
