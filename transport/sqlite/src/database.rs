@@ -266,8 +266,8 @@ impl Database {
         self.set_deterministic_dates(true)?;
         if self.is_restoring {
             self.configure(false)?;
-        }
-        if self.is_restoring || self.extent == Extent::Large {
+            self.free_undone_pages()?;
+        } else if self.extent == Extent::Large {
             self.free_undone_pages()?;
         }
         self.load()?;
