@@ -133,7 +133,10 @@ async fn deletions_get_their_verdicts_while_a_full_node_frees_its_log(case: Case
     site.options = |it| it.disk.reserve_bytes = Some(52 << 20);
     let site = site.filled(1).await;
     let (client, slow_client) = (site.client().await, site.client().await);
-    slow_client.call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.unwrap();
+    // A new session would wait for the slow command.
+    for client in [&client, &slow_client] {
+        client.call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.unwrap();
+    }
     let slow = script(&[&format!("DELETE FROM t WHERE k > ({} SELECT max(i) FROM n)", counting(10_000_000))]);
     let long = script(&[&format!("DELETE FROM t WHERE v = '{}'", "x".repeat(900_000))]);
     let mut running = tokio::spawn(async move { slow_client.call(&slow).await });
