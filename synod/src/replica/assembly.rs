@@ -145,7 +145,7 @@ fn drive<L: ReplicatedLog<History> + Send + 'static, M: Runs<L> + Send + 'static
     }
     if let Some(reusable_bytes) = reusable_bytes {
         driver.set_reusable_bytes(reusable_bytes);
-        driver = driver.with_timer_gate(Arc::clone(&common.space).add_database());
+        driver = driver.with_timer_gate(Arc::clone(&common.space).add_database(condition.as_ref()));
     }
     if environment.is_simulated() {
         driver = driver.without_threads();

@@ -7,7 +7,7 @@ use core::fmt;
 use core::sync::atomic::Ordering::Relaxed;
 use core::sync::atomic::{AtomicBool, AtomicU64};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use synod_transport::service::Frozen;
 
@@ -42,6 +42,9 @@ struct Shared {
     undecided: AtomicU64,
     /// See [`Condition::expects_verdicts`].
     verdict_score: AtomicU64,
+    /// See [`Condition::share_disk`].
+    disk: OnceLock<Weak<()>>,
+    counted_databases: AtomicU64,
     last_commit: Mutex<Option<Arc<dyn LastCommit>>>,
     defect: Mutex<Option<Defect>>,
     digests: Digests,
@@ -105,6 +108,28 @@ impl Condition {
         let score = self.0.verdict_score.load(Relaxed);
         let score = if needs_verdict { score + VERDICT_WEIGHT } else { score.saturating_sub(1) };
         self.0.verdict_score.store(score.min(4 * VERDICT_WEIGHT), Relaxed);
+    }
+
+    /// Says that the node holds this token once, and once more for each database on its disk.
+    pub fn share_disk(&self, token: &Arc<()>) {
+        self.0.disk.get_or_init(|| Arc::downgrade(token));
+    }
+
+    /// How many databases share the free space of this replica's disk, including its own.
+    pub fn databases_on_disk(&self) -> u64 {
+        self.0.disk.get().map_or(0, Weak::strong_count).saturating_sub(1).max(1) as u64
+    }
+
+    /// The same, for a judgement of the settings in the log.
+    pub fn count_databases(&self) -> u64 {
+        let databases = self.databases_on_disk();
+        self.0.counted_databases.store(databases, Relaxed);
+        databases
+    }
+
+    /// Whether the last such judgement has used the present number.
+    pub fn has_counted_databases(&self) -> bool {
+        self.0.counted_databases.load(Relaxed) == self.databases_on_disk()
     }
 
     /// The state for stale reads while the replica is busy. `None` if it has failed, or is being replaced.

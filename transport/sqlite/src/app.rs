@@ -120,18 +120,24 @@ pub trait SqlApp: Sized + Send + 'static {
 /// Every replica holds back the result of a large command until the leader's *verdict* in the log accepts or
 /// refuses it. The leader refuses a command that exceeds `with_max_steps`, `with_max_duration` or
 /// `with_max_bytes`. It also refuses one that takes over three quarters of the leader's free disk space, or
-/// leaves too little for a checkpoint. Unless a command [frees space](SqlApp::frees_space), it must also leave
-/// up to 2 MiB for deletions. If a snapshot or another program has left a command less than 384 KiB, the
-/// leader first retries for 5 s. A replica that has no room for an accepted command stalls alone.
+/// finds that much gone since it was proposed, or leaves too little for a checkpoint. Unless a command
+/// [frees space](SqlApp::frees_space), it must also leave up to 2 MiB for deletions. If a snapshot or another
+/// program has left a command less than 384 KiB, the leader first retries for 5 s. A replica that has no room
+/// for an accepted command stalls alone.
 ///
 /// A command is large if it runs a migration or `ANALYZE`, if it or any trigger copies a whole table with
-/// `SELECT *`, or if it exceeds a bound on its steps or on the length of a value or row. Those bounds grow
-/// with the square root of the room that is left on the leader's disk, or below `with_max_bytes`: about 9000
-/// steps and 73 kB with 1 GB, and about 91,000 steps and 730 kB with 100 GB. With less than 16 MiB free on
-/// the leader's disk, every command is large.
+/// `SELECT *`, or if it exceeds a bound on its steps or on the length of a value or row. After a certain number
+/// of changed rows and index entries, one command is large too, so that many small ones can't fill the disk.
+/// These bounds grow with the square root of the leader's free disk space, which the databases on a node share
+/// equally, and they shrink near `with_max_bytes`. With less than 16 MiB free, every command is large.
+///
+/// | Free space per database | Steps | Length | Rows between two verdicts |
+/// |---|---|---|---|
+/// | 1 GB | 4500 | 36 kB | 2200 |
+/// | 100 GB | 45,000 | 360 kB | 22,000 |
 ///
 /// A small command may also store values of twice its own length, in fewer steps. With virtual tables, the
-/// bound on length is at least 256 KiB. If a command meets a value that exceeds the bound on length,
+/// same holds for values of 256 KiB. If a command meets a value that exceeds the bound on length,
 /// `execute` is called a second time.
 ///
 /// The group applies nothing else during a verdict. While verdicts are frequent, the leader proposes three

@@ -29,11 +29,11 @@ use crate::frozen::FrozenDatabase;
 use crate::functions::Functions;
 use crate::growth::{self, PAGE_BYTES, Size};
 use crate::guard::Guard;
-use crate::limits::{Limits, Options};
+use crate::limits::{Disk, Limits, Options};
 use crate::readers::{Lender, Lent, Pool, Source, set_cache};
 use crate::rules::Rules;
 use crate::schema::Schema;
-use crate::settings::{self, DATABASE_FORMAT};
+use crate::settings::{self, DATABASE_FORMAT, Stored};
 use crate::temporary::TemporaryFiles;
 use crate::transaction::Transaction;
 use crate::work::Work;
@@ -81,8 +81,11 @@ pub(crate) struct Database {
     has_new_scripts: bool,
     /// As of the last commit.
     size: Size,
-    /// The total growth that is in the table of the settings.
-    stored_growth: i64,
+    /// How many bytes the small commands may have written since their [credit](crate::limits) was renewed.
+    used_credit: u64,
+    /// What the table of the settings has.
+    stored_settings: Option<Stored>,
+    condition: Condition,
     /// Whether commands were undone that the replica still counts as applied. The replica calls `rollback` before it repeats them.
     has_lost_commands: bool,
     is_restoring: bool,
@@ -185,7 +188,8 @@ impl Database {
 
     /// For which free space on the disk the settings in the log are those that this replica would set. `None` if they never are.
     pub(crate) fn settings_hold_for(&self) -> Option<RangeInclusive<u64>> {
-        self.limits.filter(|_| !self.has_new_scripts)?.hold_for(&self.options, self.size)
+        let limits = self.limits.filter(|_| !self.has_new_scripts)?;
+        limits.hold_for(&self.options, self.size, self.disk().ok()?)
     }
 
     pub(crate) fn has_settings(&self) -> bool {
@@ -196,7 +200,11 @@ impl Database {
     pub(crate) fn settings(&self, rules: Rules, free_bytes: u64) -> Result<Vec<u8>, Error> {
         self.check_usable()?;
         let scripts = settings::missing_scripts(&self.tx.connection, self.options.scripts, self.tx.version)?;
-        settings::entry(Limits::wanted(rules, &self.options, self.size, free_bytes), &scripts)
+        settings::entry(Limits::wanted(rules, &self.options, self.size, self.disk()?, free_bytes), &scripts)
+    }
+
+    fn disk(&self) -> Result<Disk, Error> {
+        Ok(Disk { available_bytes: self.available_bytes()?, databases: self.condition.count_databases() })
     }
 
     /// Applies such an entry, in a transaction without commands.
@@ -281,7 +289,7 @@ impl Database {
         options: Options,
         condition: Condition,
     ) -> Result<Self, Error> {
-        let monitor = Monitor::new(condition);
+        let monitor = Monitor::new(condition.clone());
         let guard = Guard::new(monitor.witness());
         let mut this = Self {
             readers: Pool::default(),
@@ -307,7 +315,9 @@ impl Database {
             limits: None,
             has_new_scripts: true,
             size: Size::default(),
-            stored_growth: 0,
+            used_credit: 0,
+            stored_settings: None,
+            condition,
             has_lost_commands: false,
             is_restoring: false,
             awaits_restore: false,
@@ -358,11 +368,13 @@ impl Database {
     /// Reads all that this replica keeps in memory about its database.
     fn load(&mut self) -> Result<(), Error> {
         let connection = &self.tx.connection;
-        let (limits, growth) = settings::load(connection)?.unzip();
-        (self.limits, self.stored_growth) = (limits, growth.unwrap_or(0));
+        let stored = settings::load(connection)?;
+        let (limits, growth) = (stored.map(|it| it.limits), stored.map_or(0, |it| it.growth));
+        (self.limits, self.stored_settings) = (limits, stored);
+        self.used_credit = stored.map_or(0, |it| it.used_credit);
         (self.tx.rules, self.tx.guard.lock().rules) = (self.rules(), self.rules());
-        (self.size, self.statistics_checked_at) = (Size::of(connection, self.stored_growth)?, None);
-        self.tx.guard.lock().growth.continue_from(self.stored_growth, limits.map(|it| it.room));
+        (self.size, self.statistics_checked_at) = (Size::of(connection, growth)?, None);
+        self.tx.guard.lock().growth.continue_from(growth, limits.map(|it| it.room));
         // Without settings, only stalling can keep a replica within its limit.
         self.limit_file(self.options.max_bytes.filter(|_| limits.is_none()))?;
         self.load_schema()
@@ -456,8 +468,9 @@ impl Database {
             }
         }
         let growth = self.tx.guard.lock().growth.total;
-        if core::mem::replace(&mut self.stored_growth, growth) != growth {
-            self.tx.own("/*synod*/ UPDATE _synod_settings SET growth = ?", [growth])?;
+        let stored = self.limits.map(|limits| Stored { limits, growth, used_credit: self.used_credit });
+        if let Some(stored) = stored.filter(|it| self.stored_settings.replace(*it) != Some(*it)) {
+            settings::store(&self.tx.connection, stored)?;
         }
         self.tx
             .own("/*synod*/ UPDATE _synod_applied SET applied = ?1 WHERE applied != ?1", [applied as i64])?;
@@ -467,6 +480,9 @@ impl Database {
         }
         let may_shrink = self.may_shrink()?;
         self.tx.own("/*synod*/ COMMIT", [])?;
+        if self.extent == Extent::Large {
+            self.shorten_log();
+        }
         (self.extent, self.uncommitted_steps, self.has_new_schema) = (Extent::Small, 0, false);
         (self.has_rolled_back, self.awaits_restore) = (false, false);
         if self.is_restoring {

@@ -115,6 +115,9 @@ impl Shared {
         if self.author == Author::Synod {
             return;
         }
+        if self.author == Author::Command {
+            self.work.add_rows(1, 0);
+        }
         if rowid == i64::MAX {
             // Stop, because the statement's next row could fail with `SQLITE_FULL`, which looks like a local error.
             self.stop(&Error::refused(format!(

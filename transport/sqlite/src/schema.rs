@@ -26,6 +26,8 @@ pub(crate) struct Schema {
     pub(crate) full_text_configs: Vec<String>,
     /// Whether a trigger may [copy a table](syntax::may_copy_table).
     pub(crate) may_copy_table: bool,
+    /// The most indexes that one table has.
+    pub(crate) max_indexes: u64,
     pub(crate) stored_dates: Vec<StoredDate>,
 }
 
@@ -69,6 +71,8 @@ impl Schema {
         let mut select = connection.prepare("SELECT sql FROM sqlite_schema WHERE type = 'trigger'")?;
         let triggers: Vec<String> = select.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?;
         let may_copy_table = triggers.iter().any(|sql| syntax::may_copy_table(sql));
+        let count_indexes = "SELECT ifnull(max(n), 0)
+            FROM (SELECT count(*) AS n FROM sqlite_schema WHERE type = 'index' GROUP BY lower(tbl_name))";
         let this = Self {
             mismatch,
             has_sequences,
@@ -79,6 +83,7 @@ impl Schema {
             has_statistics: others.iter().any(|it| it.name == statistics::TABLE),
             full_text_configs,
             may_copy_table,
+            max_indexes: connection.query_row(count_indexes, [], |row| row.get(0))?,
             stored_dates: StoredDate::list(connection)?,
         };
         Ok((this, run.len().saturating_sub(1)))

@@ -6,8 +6,10 @@
 //! ```text
 //!  log format 5:  1 │ postcard of (steps, room, [(version, SQL)])
 //!  log format 6:  2 │ postcard of (steps, room, quota, [(version, SQL)])
-//!  log format 7:  3 │ the same
+//!  log format 7:  3 │ postcard of (steps, room, quota, minimum of free bytes, [(version, SQL)])
 //! ```
+//!
+//! `_synod_settings.limits` has such an entry without its SQL, followed by the used [credit](crate::limits) unless that is zero.
 //!
 //! An entry has only the SQL that differs from what its leader has applied. `_synod_scripts` keeps every text that a version has had.
 
@@ -33,14 +35,35 @@ const TABLES: &str = "
     INSERT INTO _synod_settings VALUES (x'', 0);
     CREATE TABLE _synod_scripts (version INTEGER NOT NULL, sql TEXT NOT NULL)";
 
-/// The limits and the total growth, if the log has set any limits.
-pub(crate) fn load(connection: &Connection) -> Result<Option<(Limits, i64)>, Error> {
+/// The row of `_synod_settings`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Stored {
+    pub(crate) limits: Limits,
+    /// See [`Growth::total`](crate::growth::Growth::total).
+    pub(crate) growth: i64,
+    pub(crate) used_credit: u64,
+}
+
+/// `None` until the log has set limits.
+pub(crate) fn load(connection: &Connection) -> Result<Option<Stored>, Error> {
     if !exist(connection)? {
         return Ok(None);
     }
     let (limits, growth): (Vec<u8>, i64) =
         connection.query_row("SELECT limits, growth FROM _synod_settings", [], |row| row.try_into())?;
-    Ok(Some((decode_limits(&limits).ok_or_else(too_new)?.0, growth)))
+    let (limits, rest) = decode_limits(&limits).ok_or_else(too_new)?;
+    let used_credit = if rest.is_empty() { 0 } else { postcard::from_bytes(rest).map_err(|_| too_new())? };
+    Ok(Some(Stored { limits, growth, used_credit }))
+}
+
+pub(crate) fn store(connection: &Connection, stored: Stored) -> Result<(), Error> {
+    let mut limits = encode_limits(stored.limits)?;
+    if stored.used_credit > 0 {
+        limits = postcard::to_extend(&stored.used_credit, limits).map_err(Error::local)?;
+    }
+    let update = "/*synod*/ UPDATE _synod_settings SET limits = ?, growth = ?";
+    connection.prepare_cached(update)?.execute((limits, stored.growth))?;
+    Ok(())
 }
 
 pub(crate) fn exist(connection: &Connection) -> Result<bool, Error> {
@@ -140,14 +163,14 @@ pub(crate) fn entry(limits: Limits, scripts: &[(usize, String)]) -> Result<Vec<u
 pub(crate) fn adopt(connection: &Connection, entry: &[u8], current: usize) -> Result<(), Error> {
     let (limits, scripts) = decode(entry)?;
     // A former leader may not have applied the change of the rules when it proposed this.
-    let rules = load(connection)?.map(|(it, _)| it.rules);
-    if rules > Some(limits.rules) {
+    let before = load(connection)?;
+    if before.is_some_and(|it| it.limits.rules > limits.rules) {
         return Ok(());
     }
-    if rules.is_none() {
+    if before.is_none() {
         connection.execute_batch(&format!("PRAGMA user_version = {DATABASE_FORMAT}; {TABLES}"))?;
     }
-    connection.execute("UPDATE _synod_settings SET limits = ?", [encode_limits(limits)?])?;
+    store(connection, Stored { limits, ..before.unwrap_or(Stored { limits, growth: 0, used_credit: 0 }) })?;
     for (version, sql) in scripts {
         if version <= current {
             if script(connection, version)?.is_some() {
@@ -165,9 +188,9 @@ pub(crate) fn adopt(connection: &Connection, entry: &[u8], current: usize) -> Re
     Ok(())
 }
 
-fn encode_limits(Limits { rules, max_steps, room, quota }: Limits) -> Result<Vec<u8>, Error> {
+fn encode_limits(Limits { rules, max_steps, room, quota, min_free_bytes }: Limits) -> Result<Vec<u8>, Error> {
     match rules {
-        Rules::Current => postcard::to_extend(&(max_steps, room, quota), vec![3]),
+        Rules::Current => postcard::to_extend(&(max_steps, room, quota, min_free_bytes), vec![3]),
         Rules::Release6 => postcard::to_extend(&(max_steps, room, quota), vec![2]),
         Rules::Release4 | Rules::Release5 => postcard::to_extend(&(max_steps, room), vec![1]),
     }
@@ -176,13 +199,15 @@ fn encode_limits(Limits { rules, max_steps, room, quota }: Limits) -> Result<Vec
 
 fn decode_limits(bytes: &[u8]) -> Option<(Limits, &[u8])> {
     let ((format, max_steps, room), rest) = postcard::take_from_bytes::<(u8, _, _)>(bytes).ok()?;
-    let (rules, (quota, rest)) = match format {
-        1 => (Rules::Release5, (None, rest)),
-        2 => (Rules::Release6, postcard::take_from_bytes(rest).ok()?),
-        3 => (Rules::Current, postcard::take_from_bytes(rest).ok()?),
+    let rules = match format {
+        1 => Rules::Release5,
+        2 => Rules::Release6,
+        3 => Rules::Current,
         _ => return None,
     };
-    Some((Limits { rules, max_steps, room, quota }, rest))
+    let (quota, rest) = if format >= 2 { postcard::take_from_bytes(rest).ok()? } else { (None, rest) };
+    let (min_free_bytes, rest) = if format >= 3 { postcard::take_from_bytes(rest).ok()? } else { (0, rest) };
+    Some((Limits { rules, max_steps, room, quota, min_free_bytes }, rest))
 }
 
 type Entry<'a> = (Limits, Vec<(usize, &'a str)>);

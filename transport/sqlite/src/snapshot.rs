@@ -56,7 +56,7 @@ pub(crate) fn write_tables<W: Write>(
 ) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
     let mut tables = Table::list(connection).map_err(failed)?;
-    let rules = settings::load(connection).map_err(failed)?.map(|(limits, _)| limits.rules);
+    let rules = settings::load(connection).map_err(failed)?.map(|it| it.limits.rules);
     let is_canonical = rules >= Some(Rules::Release6) || tables.iter().any(|it| it.name == statistics::TABLE);
     let is_new = tables.iter().any(|it| it.is_virtual) || rules.is_some();
     out.write_all(MAGIC)?;

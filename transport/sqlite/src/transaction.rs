@@ -189,9 +189,13 @@ impl Transaction {
         self.check(sql)?;
         check_statement(sql, self.rules, self.is_writable)?;
         if self.is_writable {
-            return self.run_as(Author::Command, || {
+            let rows_before = self.connection.total_changes();
+            let outcome = self.run_as(Author::Command, || {
                 self.guard.count(&mut *self.connection.prepare_cached(sql)?, run)
             });
+            let rows = self.connection.total_changes().saturating_sub(rows_before);
+            self.guard.lock().work.add_rows(0, rows);
+            return outcome;
         }
         self.guard.run(Author::Query, || {
             // A query may read more than a command, so no command may find it in the cache.

@@ -18,7 +18,7 @@ const TICK_SLACK: u64 = 250_000;
 const LEAST_VALUE_BYTES: u64 = 4096;
 /// A node admits commands only with this much free space. One that finds less has met another writer, such as a snapshot.
 const ADMITTED_BYTES: u64 = 384 << 10;
-/// A checkpoint must leave as much space as it takes, up to this.
+/// A checkpoint must leave as much space as it takes for each database on the disk, up to this.
 const SPARE_BYTES: u64 = 2 << 20;
 
 /// The steps of a small command, and the length of its values and rows.
@@ -37,7 +37,12 @@ impl Bounds {
 
     /// Trades steps for length, so that a command can store its own content.
     pub(crate) fn for_command(self, command_bytes: u64) -> Self {
-        let value_bytes = self.value_bytes.max(command_bytes.saturating_mul(2)).max(LEAST_VALUE_BYTES);
+        self.widened(command_bytes.saturating_mul(2).max(LEAST_VALUE_BYTES))
+    }
+
+    /// Trades steps for at least this length.
+    pub(crate) fn widened(self, value_bytes: u64) -> Self {
+        let value_bytes = self.value_bytes.max(value_bytes).max(1);
         Self { steps: self.steps.saturating_mul(self.value_bytes) / value_bytes, value_bytes }
     }
 }
@@ -56,8 +61,11 @@ pub(crate) struct Counts {
 pub(crate) struct Trial {
     /// `None` if the command is large anyway.
     bounds: Option<Bounds>,
+    /// Whether the command has overdrawn the [credit](crate::limits), which makes it large too.
+    pub(crate) is_overdrawn: bool,
     database: Arc<Path>,
     max_duration: Duration,
+    min_free_bytes: u64,
     watch: Option<Watch>,
 }
 
@@ -73,8 +81,13 @@ struct Watch {
 }
 
 impl Trial {
-    pub(crate) fn new(bounds: Option<Bounds>, database: Arc<Path>, max_duration: Duration) -> Self {
-        Self { bounds, database, max_duration, watch: None }
+    pub(crate) fn new(
+        bounds: Option<Bounds>,
+        database: Arc<Path>,
+        max_duration: Duration,
+        min_free_bytes: u64,
+    ) -> Self {
+        Self { bounds, is_overdrawn: false, database, max_duration, min_free_bytes, watch: None }
     }
 
     pub(crate) fn value_bytes(&self) -> Option<u64> {
@@ -82,7 +95,8 @@ impl Trial {
     }
 
     pub(crate) fn is_large(&self, counts: Counts) -> bool {
-        self.bounds.is_none_or(|it| counts.steps > it.steps || counts.ticks > it.steps + TICK_SLACK)
+        self.is_overdrawn
+            || self.bounds.is_none_or(|it| counts.steps > it.steps || counts.ticks > it.steps + TICK_SLACK)
     }
 
     pub(crate) fn may_give_up(&self, counts: Counts) -> bool {
@@ -97,9 +111,8 @@ impl Trial {
         self.look(0)
     }
 
-    /// The same without a pause, for a command that may be given up. It also fails unless a checkpoint can add this many bytes to the
-    /// database's file, and leave room for deletions.
-    pub(crate) fn look(&mut self, checkpoint_bytes: u64) -> Result<(), Error> {
+    /// The same without a pause, for a command that may be given up. It also fails unless this many bytes are still free.
+    pub(crate) fn look(&mut self, needed_bytes: u64) -> Result<(), Error> {
         let directory = self.database.parent().unwrap_or(&self.database);
         let (now, free_bytes) = (Instant::now(), fs4::available_space(directory)?);
         let watch = self.watch.get_or_insert_with(|| Watch {
@@ -112,7 +125,8 @@ impl Trial {
         watch.looked = now;
         // A checkpoint may need as much space again as the write-ahead log. Temporary files are gone by then.
         let log_bytes = || std::fs::metadata(self.database.with_extension("sqlite-wal")).map(|it| it.len());
-        if free_bytes < checkpoint_bytes.saturating_add(checkpoint_bytes.min(SPARE_BYTES))
+        if watch.free_bytes < self.min_free_bytes
+            || free_bytes < needed_bytes
             || watch.has_taken_half(free_bytes)
                 && (free_bytes < watch.free_bytes / 4 || log_bytes()? > free_bytes)
         {
@@ -155,6 +169,11 @@ fn written_bytes() -> Option<u64> {
     let bytes = counters.lines().find_map(|line| line.strip_prefix("wchar: "))?.parse().ok()?;
     // A sandbox may report zero for all counters.
     Some(bytes).filter(|bytes| *bytes > 0)
+}
+
+/// The room for a checkpoint that adds this many bytes to the database's file, and for deletions after it.
+pub(crate) fn room_for_checkpoint(bytes: u64, databases: u64) -> u64 {
+    bytes.saturating_add(bytes.saturating_mul(databases).min(SPARE_BYTES))
 }
 
 pub(crate) fn no_room() -> Error {

@@ -23,10 +23,32 @@ pub(crate) struct Work {
     ticks: u64,
     /// The steps of the running statement, if the handler counts nothing else.
     running: Option<u64>,
+    pub(crate) rows: Rows,
     has_virtual_tables: bool,
     trial: Option<Trial>,
     /// Whether a limit has ended the command.
     pub(crate) is_exhausted: bool,
+}
+
+/// The rows that the application's statements and their triggers have changed.
+#[derive(Debug, Default)]
+pub(crate) struct Rows {
+    /// How many the [credit](crate::limits) allows, if there is one.
+    pub(crate) allowed: Option<u64>,
+    /// The count of the update hook, which misses tables without rowids.
+    seen: u64,
+    /// The count of the statements that have ended, which misses those that have failed.
+    reported: u64,
+}
+
+impl Rows {
+    pub(crate) fn count(&self) -> u64 {
+        self.seen.max(self.reported)
+    }
+
+    pub(crate) fn are_too_many(&self) -> bool {
+        self.allowed.is_some_and(|allowed| self.count() > allowed)
+    }
 }
 
 impl Work {
@@ -78,6 +100,15 @@ impl Work {
         self.check(self.done)
     }
 
+    /// Adds to the two counts of [`Rows`].
+    pub(crate) fn add_rows(&mut self, seen: u64, reported: u64) {
+        self.rows.seen = self.rows.seen.saturating_add(seen);
+        self.rows.reported = self.rows.reported.saturating_add(reported);
+        if let Some(trial) = &mut self.trial {
+            trial.is_overdrawn = self.rows.are_too_many();
+        }
+    }
+
     pub(crate) fn spent(&self) -> (u64, u64) {
         (self.done, self.ticks)
     }
@@ -92,8 +123,8 @@ impl Work {
     }
 
     /// See [`Trial::look`].
-    pub(crate) fn look(&mut self, checkpoint_bytes: u64) -> Result<(), Error> {
-        let looked = self.trial.as_mut().map_or(Ok(()), |it| it.look(checkpoint_bytes));
+    pub(crate) fn look(&mut self, needed_bytes: u64) -> Result<(), Error> {
+        let looked = self.trial.as_mut().map_or(Ok(()), |it| it.look(needed_bytes));
         looked.inspect_err(|_| self.is_exhausted = true)
     }
 

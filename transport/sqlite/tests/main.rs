@@ -6,6 +6,7 @@ mod compat;
 #[cfg(target_os = "linux")]
 #[path = "../../../xtask/kit/nodes/container.rs"]
 mod container;
+mod credit;
 mod determinism;
 #[cfg(target_os = "linux")]
 mod disks;

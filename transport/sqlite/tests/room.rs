@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use crate::container::{is_inside, take_each_byte};
+use crate::credit::insert;
 use crate::disks::free_bytes;
-use crate::support::{Plain, Rig, app, script};
+use crate::support::{Plain, Rig, app, schema, script};
 
 #[synod_slow::slow]
 #[test]
@@ -90,7 +91,8 @@ fn a_command_is_refused_if_another_writer_has_taken_the_room_for_the_checkpoint(
     }
     let disk = Path::new("/dev/shm/0");
     let mut rig = Rig::<Plain>::open(app(), tempfile::tempdir_in(disk).unwrap()).unwrap();
-    rig.free_bytes = Some(64 << 20);
+    // The limits of this format stay as they are, as for a command that is already in the log.
+    (rig.free_bytes, rig.log_format) = (Some(64 << 20), 6);
     for _ in 0..4 {
         rig.run("INSERT INTO t (v) VALUES (randomblob(450000))");
     }
@@ -100,4 +102,47 @@ fn a_command_is_refused_if_another_writer_has_taken_the_room_for_the_checkpoint(
     rig.run("DELETE FROM t WHERE k = 1");
     std::fs::remove_file(disk.join("ballast")).unwrap();
     rig.run(insert);
+}
+
+/// The limits in the log stay those of an empty disk, because all commands were proposed at the same time.
+#[synod_slow::slow]
+#[test]
+fn a_burst_of_small_commands_leaves_room_for_deletions() {
+    if !is_inside() {
+        return;
+    }
+    let disk = Path::new("/dev/shm/0");
+    let (small, wide) = (insert(20, 8000), insert(2, 1_000_000));
+    let mixed = [vec![wide; 40], vec![small.clone(); 100]].concat();
+    let deletion = script(&["DELETE FROM t WHERE k IN (SELECT max(k) FROM t)"]);
+    let with_deletions = vec![[small.clone(), deletion]; 500].concat();
+    for burst in [vec![small; 500], mixed, with_deletions] {
+        let mut rig = Rig::<Plain>::open(app(), tempfile::tempdir_in(disk).unwrap()).unwrap();
+        rig.free_bytes = Some(64 << 20);
+        let (replies, stall) = rig.batch(&burst);
+        assert_eq!(stall, None);
+        let refusals = Vec::from_iter(replies.iter().filter_map(|it| it.as_ref().err()));
+        assert!(!refusals.is_empty() && refusals.iter().all(|why| why.contains("free disk space")));
+        let free = free_bytes(disk);
+        assert!((2 << 20..24 << 20).contains(&free), "{free} bytes are free");
+        // The next limits let commands use the rest of the disk.
+        rig.call(insert(1, 100_000)).unwrap();
+        rig.run("DELETE FROM t WHERE k <= 2");
+    }
+}
+
+/// The bound on length is 256 KiB with a virtual table, so few steps can write much.
+#[synod_slow::slow]
+#[test]
+fn a_command_with_long_values_is_refused_beside_a_virtual_table() {
+    if !is_inside() {
+        return;
+    }
+    schema!(Searched, "CREATE TABLE t (v PRIMARY KEY) WITHOUT ROWID; CREATE VIRTUAL TABLE s USING fts5(v)");
+    let disk = Path::new("/dev/shm/0");
+    std::fs::write(disk.join("ballast"), vec![1; free_bytes(disk) - (20 << 20)]).unwrap();
+    let mut rig = Rig::<Searched>::open(app(), tempfile::tempdir_in(disk).unwrap()).unwrap().with_verdicts();
+    rig.call(insert(5, 250_000)).unwrap();
+    assert!(rig.call(insert(80, 250_000)).unwrap_err().contains("free disk space"));
+    rig.run("DELETE FROM t");
 }

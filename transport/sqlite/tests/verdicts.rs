@@ -14,7 +14,7 @@ const AMPLE: Duration = Duration::from_secs(3600);
 /// A command is small up to 2000 steps and values of 16,000 bytes.
 fn with_time<S: Schema>(time: Duration) -> Rig<S> {
     let rig = Rig::open(app().with_max_duration(time), tempfile::tempdir().unwrap()).unwrap();
-    Rig { free_bytes: Some(48_000_000), ..rig }
+    Rig { free_bytes: Some(192_000_000), ..rig }
 }
 
 fn large_insert() -> String {

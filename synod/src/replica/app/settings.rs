@@ -21,7 +21,7 @@ const MAX_ENTRIES: usize = 64;
 
 /// How many commands are proposed at once while they need verdicts, or find no room to claim. Reads wait only for those in the log.
 const FEW_IN_FLIGHT: usize = 3;
-/// A command is assumed to change one page of a database, besides its own length. An SQL command is assumed to change 32.
+/// A command is assumed to change one page of a database, besides its own length. `synod-sqlite` limits what its commands write beyond that.
 const PAGE_BYTES: u64 = 4096;
 
 /// Where the commands of a replica wait before they are proposed.
@@ -57,7 +57,7 @@ impl<'a> Configured<'a> {
         }
         // Boxed, so that this future stays small.
         Box::pin(async {
-            let bytes = self.changed_bytes(once(request.len()));
+            let bytes = request.len() as u64 + PAGE_BYTES;
             let place = self.place(replica, bytes, || self.claim_for_commands(bytes)).await;
             if self.app.is_sql {
                 self.update(replica, request).await?;
@@ -72,7 +72,7 @@ impl<'a> Configured<'a> {
         if self.app.is_sql && !self.holds() {
             None
         } else {
-            self.claim_for_commands(self.changed_bytes(lengths))
+            self.claim_for_commands(lengths.map(|it| it as u64 + PAGE_BYTES).sum())
         }
     }
 
@@ -107,11 +107,6 @@ impl<'a> Configured<'a> {
         if self.feed.condition().expects_verdicts() { None } else { self.node.space.try_claim(bytes) }
     }
 
-    fn changed_bytes(&self, lengths: impl Iterator<Item = usize>) -> u64 {
-        let pages = if self.app.is_sql { 32 } else { 1 };
-        lengths.map(|it| it as u64 + pages * PAGE_BYTES).sum()
-    }
-
     /// Whether this replica should [`refresh`](Self::refresh) the settings if it leads. No client comes before the command of a timer.
     pub(crate) fn are_due_for_timers(&self) -> bool {
         let can_propose = || self.node.versions.older_than(&self.node.changes, FORMAT_5).is_none();
@@ -131,6 +126,7 @@ impl<'a> Configured<'a> {
     fn holds(&self) -> bool {
         let is_newest = |format| format == *SETTINGS_FORMATS.end() || format >= self.log_format();
         self.feed.settings_hold_for(self.free_bytes()).is_some_and(is_newest)
+            && self.feed.condition().has_counted_databases()
     }
 
     /// The newest format of settings that no member is known to be unable to read, or the format before them.

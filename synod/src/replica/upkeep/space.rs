@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use synod_service::internal::DISK_FULL;
+use synod_service::internal::{Condition, DISK_FULL};
 use synod_transport::store::StoreError;
 use synod_wal::WalError;
 use tokio::sync::watch;
@@ -48,6 +48,8 @@ pub(crate) struct Space {
     is_measured: AtomicBool,
     /// Whether this node has started a replica with a database.
     has_database: AtomicBool,
+    /// Each running replica with a database has a clone.
+    databases: Arc<()>,
     /// The disk counts as full with fewer free bytes than this.
     pub(in crate::replica) reserved: Arc<AtomicU64>,
     pub(in crate::replica) claims: Claims,
@@ -125,9 +127,17 @@ impl Space {
     }
 
     /// Notes that a replica has a database. The result tells whether there is room for the commands of its timers.
-    pub(in crate::replica) fn add_database(self: Arc<Self>) -> impl Fn() -> bool {
+    pub(in crate::replica) fn add_database(
+        self: Arc<Self>,
+        condition: Option<&Condition>,
+    ) -> impl Fn() -> bool + use<> {
         self.has_database.store(true, Ordering::Relaxed);
-        move || self.is_measured.load(Ordering::Acquire) && self.fits_sql_command()
+        let token = Arc::clone(&self.databases);
+        condition.inspect(|it| it.share_disk(&token));
+        move || {
+            let _held = &token;
+            self.is_measured.load(Ordering::Acquire) && self.fits_sql_command()
+        }
     }
 
     /// Whether a client's request may use the reserve of a full disk.

@@ -15,7 +15,7 @@ use crate::limits::Limits;
 use crate::rules::Rules;
 use crate::syntax::Writes;
 use crate::transaction::Transaction;
-use crate::trial::{Bounds, Trial, no_room};
+use crate::trial::{Bounds, Trial, no_room, room_for_checkpoint};
 use crate::work::Work;
 use crate::{deferred, functions, growth, migration, settings, statistics};
 
@@ -45,14 +45,15 @@ impl Database {
         command: Command<'_>,
     ) -> Result<(), ApplyError> {
         let (attempt, bytes) = core::mem::take(&mut self.attempt);
-        let since_1970 = self.tx.guard.reset(now, self.plan_work(attempt, bytes, needs.version));
+        let bounds = self.bounds(bytes);
+        let since_1970 = self.tx.guard.reset(now, self.plan_work(attempt, bounds, needs.version));
         self.tx.guard.lock().growth.charge(self.limits.map_or(0, |it| it.cost(bytes)));
         self.tx.guard.lock().random =
             functions::mix(index) ^ functions::mix(since_1970.as_secs()).rotate_left(32);
         // Release 2078c7b4 has no math functions, and gives each command a time.
         let has_math = self.has_settings() || now == UNIX_EPOCH;
         let prepared = self.follow_rules().and_then(|()| self.set_math(has_math)).map_err(Error::into_local);
-        let executed = prepared.and_then(|()| self.in_savepoint(needs, command));
+        let executed = prepared.and_then(|()| self.in_savepoint((needs, bounds), command));
         self.uncommitted_steps = self.uncommitted_steps.saturating_add(self.tx.guard.lock().work.steps());
         self.extent = self.extent_after(executed.as_ref().err());
         let Err(mut error) = executed else { return Ok(()) };
@@ -80,23 +81,33 @@ impl Database {
         self.crowded.get_or_insert_with(|| (index, Instant::now())).1.elapsed() < ROOM_TIMEOUT
     }
 
-    /// The limits on the next attempt. There are trials only if the leader knows the size of its disk.
-    fn plan_work(&self, attempt: Attempt, command_bytes: u64, version: usize) -> Work {
-        let (max_steps, cost) = (self.limits.map(|it| it.max_steps), self.tx.guard.lock().growth.total);
-        let room =
-            self.limits.and_then(|it| it.small_bytes(cost.saturating_add_unsigned(it.cost(command_bytes))));
-        let Some(mut bounds) = room.map(Bounds::for_room) else { return Work::up_to(max_steps) };
-        if self.rules() >= Rules::Release6 {
+    /// The bounds within which the next command is small. There are none unless the leader knows the size of its disk.
+    fn bounds(&self, command_bytes: u64) -> Option<Bounds> {
+        let limits = self.limits?;
+        let cost = self.tx.guard.lock().growth.total.saturating_add_unsigned(limits.cost(command_bytes));
+        let mut bounds = Bounds::for_room(limits.small_bytes(cost)?);
+        if limits.rules >= Rules::Release6 {
             bounds = bounds.for_command(command_bytes);
         }
+        if limits.rules == Rules::Current {
+            bounds = bounds.widened(self.least_value_bytes);
+        }
+        Some(Bounds { value_bytes: bounds.value_bytes.max(self.least_value_bytes), ..bounds })
+    }
+
+    /// The limits on the next attempt.
+    fn plan_work(&self, attempt: Attempt, bounds: Option<Bounds>, version: usize) -> Work {
+        let max_steps = self.limits.map(|it| it.max_steps);
+        let Some(bounds) = bounds else { return Work::up_to(max_steps) };
         if attempt == Attempt::Accepted {
             // A higher limit would have made the leader give up.
             return Work::up_to(max_steps.filter(|steps| steps / 2 <= bounds.steps));
         }
-        bounds.value_bytes = bounds.value_bytes.max(self.least_value_bytes);
         let is_large = attempt == Attempt::Wide || self.would_migrate(version) || self.schema.may_copy_table;
         let bounds = (!is_large && bounds.steps > 0).then_some(bounds);
-        let trial = Trial::new(bounds, Arc::clone(&self.source.path), self.options.max_duration);
+        let min_free_bytes = self.limits.map_or(0, |it| it.min_free_bytes);
+        let trial =
+            Trial::new(bounds, Arc::clone(&self.source.path), self.options.max_duration, min_free_bytes);
         Work::up_to(max_steps).in_trial(trial, self.schema.has_virtual_tables)
     }
 
@@ -128,14 +139,19 @@ impl Database {
         version > self.tx.version
     }
 
-    fn in_savepoint(&mut self, needs: Needs, command: Command<'_>) -> Result<(), Error> {
+    fn in_savepoint(
+        &mut self,
+        (needs, bounds): (Needs, Option<Bounds>),
+        command: Command<'_>,
+    ) -> Result<(), Error> {
         self.check_usable()?;
         self.prepare_transaction()
             .and_then(|()| self.tx.own("/*synod*/ SAVEPOINT command", []))
             .map_err(Error::into_local)?;
         let migrates = self.would_migrate(needs.version);
         self.tx.is_writable = true;
-        let executed = self.migrate(needs.version).and_then(|()| self.run_and_measure(needs, command));
+        let executed =
+            self.migrate(needs.version).and_then(|()| self.run_and_measure(needs, bounds, command));
         let changes_schema = migrates || self.tx.guard.lock().has_analyzed;
         self.has_new_schema |= changes_schema && self.rules() >= Rules::Release6;
         self.tx.is_writable = false;
@@ -163,14 +179,18 @@ impl Database {
     }
 
     /// Runs the command, and gives up on a large one whose real bytes don't fit.
-    fn run_and_measure(&mut self, needs: Needs, command: Command<'_>) -> Result<(), Error> {
+    fn run_and_measure(
+        &mut self,
+        needs: Needs,
+        bounds: Option<Bounds>,
+        command: Command<'_>,
+    ) -> Result<(), Error> {
         let used_bytes = |this: &Self| Size::of(&this.tx.connection, 0).map(|it| it.used_bytes);
         let quota = self.limits.and_then(|it| it.quota).filter(|_| !needs.frees_space);
         let before = quota.map(|_| used_bytes(self)).transpose()?;
         self.tx.guard.lock().writes = quota.map(|_| Writes::AtMostDeletions);
         self.tx.set_counters(Counters::default())?;
-        self.run_command(command)?;
-        self.finish()?;
+        self.run_on_credit(bounds, command)?;
         if self.rules() < Rules::Release6 || !self.tx.guard.lock().work.may_give_up() {
             return Ok(());
         }
@@ -188,7 +208,23 @@ impl Database {
         }
         self.tx.connection.cache_flush()?;
         let checkpoint_bytes = if needs.frees_space { 0 } else { self.checkpoint_bytes()? };
-        self.tx.guard.lock().work.look(checkpoint_bytes)
+        let needed_bytes = room_for_checkpoint(checkpoint_bytes, self.condition.databases_on_disk());
+        self.tx.guard.lock().work.look(needed_bytes)
+    }
+
+    /// Runs the command, and charges the most that it can have written if it is small. The command that
+    /// overdraws the [credit](crate::limits) is large, and renews it.
+    fn run_on_credit(&mut self, bounds: Option<Bounds>, command: Command<'_>) -> Result<(), Error> {
+        let Some((bounds, credit)) = bounds.zip(self.limits.and_then(Limits::credit)) else {
+            return self.run_command(command).and_then(|()| self.finish());
+        };
+        let row_bytes = bounds.value_bytes.saturating_mul(1 + self.schema.max_indexes);
+        self.tx.guard.lock().work.rows.allowed =
+            credit.saturating_sub(self.used_credit).checked_div(row_bytes);
+        self.run_command(command).and_then(|()| self.finish())?;
+        let rows = &self.tx.guard.lock().work.rows;
+        self.used_credit = if rows.are_too_many() { 0 } else { self.used_credit + rows.count() * row_bytes };
+        Ok(())
     }
 
     fn prepare_transaction(&mut self) -> Result<(), Error> {

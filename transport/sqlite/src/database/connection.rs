@@ -18,6 +18,8 @@ const BUSY_TIMEOUT: Duration = Duration::from_millis(100);
 impl Database {
     /// With `NORMAL`, a commit doesn't sync. A checkpoint does, which keeps the file consistent after a power loss. `OFF` wouldn't.
     pub(super) const PRAGMAS: &str = "PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 8388608";
+    /// That `journal_size_limit`.
+    pub(super) const KEPT_LOG_BYTES: u64 = 8 << 20;
 
     /// Opens the file. If the disk has no room for the index of the write-ahead log, SQLite keeps that in memory.
     /// Our readers share it, but other processes are then locked out.

@@ -29,8 +29,7 @@ impl Database {
             }
         }
         // A checkpoint that doesn't fit would only take the room for deletions.
-        let directory = self.source.path.parent().unwrap_or(&self.source.path);
-        if self.checkpoint_bytes()? > fs4::available_space(directory)? {
+        if self.checkpoint_bytes()? > self.available_bytes()? {
             return Ok(());
         }
         self.truncate_log().or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })

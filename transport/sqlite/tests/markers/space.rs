@@ -3,16 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use synod::CallError;
+use synod::{CallError, Protocol};
 use synod_sqlite::rusqlite::Connection;
 use tokio::task::JoinSet;
 
 use super::damage::Harm;
 use super::running::leave_behind;
-use super::site::{Case, Site, Stored};
+use super::site::{Case, Rows, Site, Stored};
 use crate::container::{is_inside, take_each_byte};
 use crate::disks::free_bytes;
-use crate::groups::until;
+use crate::groups::{open, until};
 use crate::limits::counting;
 use crate::support::script;
 
@@ -93,15 +93,32 @@ async fn many_commands_leave_room_for_deletions_on_three_nodes(case: Case) {
     flood(case, 3, format!("{} INSERT INTO t (v) SELECT randomblob(13000) FROM n", counting(80))).await;
 }
 
-/// Fills the disks with writers whose first commands alone wouldn't fit, and then deletes rows.
+#[synod_slow::slow]
+#[tokio::test]
+async fn commands_in_many_groups_leave_room_for_deletions() {
+    let case = Case { protocol: Protocol::Raft, group: None };
+    let insert = format!("{} INSERT INTO t (v) SELECT randomblob(7000) FROM n", counting(25));
+    flood_groups(case, (1, 12), insert).await;
+}
+
 async fn flood(case: Case, nodes: usize, insert: String) {
+    flood_groups(case, (nodes, 1), insert).await;
+}
+
+/// Fills the disks with writers whose first commands alone wouldn't fit, and then deletes rows.
+async fn flood_groups(case: Case, (nodes, groups): (usize, usize), insert: String) {
     if !is_inside() {
         return;
     }
     let site = filled(case, nodes, 20).await;
     let (mut writers, client) = (JoinSet::new(), site.client().await);
-    for _ in 0..200 {
-        let (client, insert) = (site.client().await, script(&[&insert]));
+    let mut clients = Vec::new();
+    for number in (0..groups).cycle().take(200) {
+        let other = format!("group-{number}");
+        clients.push(open::<Rows>(&site.hosts, if number == 0 { case.group } else { Some(&other) }).await);
+    }
+    for client in clients {
+        let insert = script(&[&insert]);
         writers.spawn(async move {
             loop {
                 match client.call(&insert).await {
@@ -120,7 +137,7 @@ async fn flood(case: Case, nodes: usize, insert: String) {
     }
     until(async || client.call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.is_ok()).await;
     site.agree().await;
-    assert!(!site.log.text().contains("stalled"));
+    assert!(!site.log.text().contains("stalled"), "{}", site.log.text());
 }
 
 /// A snapshot waits for the verdict, and the verdict may need a new segment of the log.

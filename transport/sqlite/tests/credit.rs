@@ -1,0 +1,122 @@
+//! Small commands share a credit of disk space, which a verdict renews.
+
+use std::sync::Arc;
+
+use synod::testing::MemoryNetwork;
+use synod::{App as _, Consistency, Replica};
+use synod_transport::service::Service as _;
+
+use crate::groups::{Db, start, until};
+use crate::limits::counting;
+use crate::nodes::Hosts;
+use crate::support::{Plain, Rig, Schema, Script, schema, script};
+
+/// The credit is 4,000,000 bytes, and a row of a small command has at most 8000.
+const FREE_BYTES: u64 = 48_000_000;
+
+schema!(Unindexed, "CREATE TABLE t (k INTEGER PRIMARY KEY, v)");
+
+fn leader<S: Schema>() -> Rig<S> {
+    Rig { free_bytes: Some(FREE_BYTES), ..Rig::new() }
+}
+
+pub(crate) fn insert(rows: u32, bytes: usize) -> Script {
+    script(&[&format!("{} INSERT INTO t (v) SELECT randomblob({bytes}) FROM n", counting(rows))])
+}
+
+/// Runs a batch of 100 such commands, and counts its verdicts.
+fn verdicts<S: Schema>(mut rig: Rig<S>, command: Script) -> usize {
+    let (replies, stall) = rig.batch(&vec![command; 100]);
+    assert!(stall.is_none() && replies.iter().all(Result::is_ok), "{stall:?} {replies:?}");
+    rig.verdicts.len()
+}
+
+#[test]
+fn only_the_command_that_overdraws_the_credit_needs_a_verdict() {
+    schema!(Keyed, "CREATE TABLE t (v PRIMARY KEY) WITHOUT ROWID");
+    schema!(
+        Audited,
+        "CREATE TABLE t (v); CREATE TABLE audit (v);
+        CREATE TRIGGER copy AFTER INSERT ON t BEGIN INSERT INTO audit VALUES (new.v); END"
+    );
+    assert_eq!(verdicts(leader::<Unindexed>(), insert(5, 10)), 0);
+    assert_eq!(verdicts(leader::<Unindexed>(), insert(15, 10)), 2);
+    assert_eq!(verdicts(leader::<Keyed>(), insert(15, 10)), 2);
+    assert_eq!(verdicts(leader::<Plain>(), insert(15, 10)), 5);
+    assert_eq!(verdicts(leader::<Audited>(), insert(15, 10)), 5);
+    assert_eq!(verdicts(leader::<Plain>().like_release_6(), insert(15, 10)), 0);
+}
+
+#[test]
+fn replicas_agree_on_the_credit_after_refusals_restarts_and_snapshots() {
+    schema!(Searched, "CREATE TABLE t (k INTEGER PRIMARY KEY, v); CREATE VIRTUAL TABLE s USING fts5(v)");
+    let round = [
+        script(&["INSERT INTO s VALUES ('some words')"]),
+        script(&["INSERT INTO t (v) VALUES (1)", "INSERT INTO missing VALUES (1)"]),
+        script(&["INSERT OR ROLLBACK INTO t VALUES (100, 1), (100, 2)"]),
+        insert(1, 10),
+        script(&["DELETE FROM t WHERE k = 1"]),
+    ];
+    let (mut steady, mut disturbed) = (leader::<Searched>(), leader::<Searched>());
+    for number in 0..8 {
+        let replies = steady.batch(&round).0;
+        assert_eq!(Vec::from_iter(round.iter().map(|it| disturbed.call(it.clone()))), replies);
+        assert_eq!(disturbed.snapshot(), steady.snapshot());
+        let verdicts = core::mem::take(&mut disturbed.verdicts);
+        disturbed = if number % 2 == 0 { disturbed.restart().unwrap() } else { Rig::new() };
+        if number % 2 == 1 {
+            disturbed.replica.restore(&mut steady.snapshot().as_slice()).unwrap();
+        }
+        disturbed.verdicts = verdicts;
+    }
+    assert!(steady.verdicts.len() >= 2 && disturbed.verdicts == steady.verdicts);
+}
+
+#[test]
+fn new_limits_dont_renew_the_credit() {
+    let mut rig = leader::<Unindexed>();
+    for free_bytes in [FREE_BYTES, 3 * FREE_BYTES].repeat(20) {
+        rig.free_bytes = Some(free_bytes);
+        rig.call(insert(15, 10)).unwrap();
+    }
+    assert_eq!(rig.verdicts.len(), 1);
+}
+
+#[test]
+fn the_databases_on_a_disk_share_its_space() {
+    let rig = Rig { free_bytes: Some(100 * FREE_BYTES), ..Rig::<Unindexed>::new() };
+    let tokens = vec![Arc::new(()); 101];
+    rig.replica.app().condition().unwrap().share_disk(&tokens[0]);
+    assert_eq!(verdicts(rig, insert(15, 10)), 2);
+}
+
+#[test]
+fn a_driver_that_overstates_the_free_space_gets_no_refusals() {
+    let rig = Rig { free_bytes: Some(u64::MAX / 2), ..Rig::<Plain>::new() };
+    assert_eq!(verdicts(rig, script(&["REPLACE INTO t SELECT * FROM (SELECT 2, 2)"])), 100);
+}
+
+#[test]
+fn a_large_command_gives_back_its_write_ahead_log() {
+    let mut rig = leader::<Unindexed>();
+    let log = rig.directory.path().join("state.sqlite-wal");
+    rig.run("INSERT INTO t (v) VALUES (zeroblob(100000))");
+    assert!(log.metadata().unwrap().len() > 100_000);
+    rig.run("INSERT INTO t (v) VALUES (zeroblob(9000000))");
+    assert_eq!(log.metadata().unwrap().len(), 0);
+}
+
+#[tokio::test]
+async fn a_node_counts_the_databases_that_it_runs() {
+    let hosts = Hosts::on_disk(&MemoryNetwork::new(), |_| ());
+    let (node, groups) = (start::<Plain>(&hosts, 0).await, hosts.remote(4).groups());
+    let count = |replica: &Replica<Db<Plain>>| replica.app().condition().unwrap().databases_on_disk();
+    let has = async |databases| {
+        until(async || node.handle().read(Consistency::Stale, count).await.unwrap() == databases).await
+    };
+    has(1).await;
+    groups.create("other", "sql").await.unwrap();
+    has(2).await;
+    groups.delete("other").await.unwrap();
+    has(1).await;
+}
