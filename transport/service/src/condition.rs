@@ -120,14 +120,14 @@ impl Condition {
         self.0.disk.get().map_or(0, Weak::strong_count).saturating_sub(1).max(1) as u64
     }
 
-    /// The same, for a judgement of the settings in the log.
+    /// Returns that number, and notes that the settings in the log were compared with it.
     pub fn count_databases(&self) -> u64 {
         let databases = self.databases_on_disk();
         self.0.counted_databases.store(databases, Relaxed);
         databases
     }
 
-    /// Whether the last such judgement has used the present number.
+    /// Whether the number is still the noted one. An idle replica doesn't notice a change by itself.
     pub fn has_counted_databases(&self) -> bool {
         self.0.counted_databases.load(Relaxed) == self.databases_on_disk()
     }

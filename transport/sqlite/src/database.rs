@@ -85,7 +85,6 @@ pub(crate) struct Database {
     used_credit: u64,
     /// What the table of the settings has.
     stored_settings: Option<Stored>,
-    condition: Condition,
     /// Whether commands were undone that the replica still counts as applied. The replica calls `rollback` before it repeats them.
     has_lost_commands: bool,
     is_restoring: bool,
@@ -204,7 +203,8 @@ impl Database {
     }
 
     fn disk(&self) -> Result<Disk, Error> {
-        Ok(Disk { available_bytes: self.available_bytes()?, databases: self.condition.count_databases() })
+        let databases = self.monitor.condition().count_databases();
+        Ok(Disk { available_bytes: self.available_bytes()?, databases })
     }
 
     /// Applies such an entry, in a transaction without commands.
@@ -289,7 +289,7 @@ impl Database {
         options: Options,
         condition: Condition,
     ) -> Result<Self, Error> {
-        let monitor = Monitor::new(condition.clone());
+        let monitor = Monitor::new(condition);
         let guard = Guard::new(monitor.witness());
         let mut this = Self {
             readers: Pool::default(),
@@ -317,7 +317,6 @@ impl Database {
             size: Size::default(),
             used_credit: 0,
             stored_settings: None,
-            condition,
             has_lost_commands: false,
             is_restoring: false,
             awaits_restore: false,

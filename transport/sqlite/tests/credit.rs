@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use synod::testing::MemoryNetwork;
 use synod::{App as _, Consistency, Replica};
+use synod_sqlite::rusqlite::Connection;
 use synod_transport::service::Service as _;
 
-use crate::groups::{Db, start, until};
+use crate::groups::{Db, open, start, until};
 use crate::limits::counting;
 use crate::nodes::Hosts;
 use crate::support::{Plain, Rig, Schema, Script, schema, script};
@@ -85,7 +86,7 @@ fn new_limits_dont_renew_the_credit() {
 #[test]
 fn the_databases_on_a_disk_share_its_space() {
     let rig = Rig { free_bytes: Some(100 * FREE_BYTES), ..Rig::<Unindexed>::new() };
-    let tokens = vec![Arc::new(()); 101];
+    let tokens = Vec::from_iter(std::iter::repeat_n(Arc::new(()), 101));
     rig.replica.app().condition().unwrap().share_disk(&tokens[0]);
     assert_eq!(verdicts(rig, insert(15, 10)), 2);
 }
@@ -106,17 +107,37 @@ fn a_large_command_gives_back_its_write_ahead_log() {
     assert_eq!(log.metadata().unwrap().len(), 0);
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn a_node_counts_the_databases_that_it_runs() {
     let hosts = Hosts::on_disk(&MemoryNetwork::new(), |_| ());
     let (node, groups) = (start::<Plain>(&hosts, 0).await, hosts.remote(4).groups());
     let count = |replica: &Replica<Db<Plain>>| replica.app().condition().unwrap().databases_on_disk();
     let has = async |databases| {
-        until(async || node.handle().read(Consistency::Stale, count).await.unwrap() == databases).await
+        until(async || node.handle().read(Consistency::Stale, count).await.unwrap() == databases).await;
     };
     has(1).await;
     groups.create("other", "sql").await.unwrap();
     has(2).await;
     groups.delete("other").await.unwrap();
     has(1).await;
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn an_idle_database_gives_up_its_share_before_its_next_command() {
+    let hosts = Hosts::on_disk(&MemoryNetwork::new(), |_| ());
+    let _node = start::<Plain>(&hosts, 0).await;
+    let client = open::<Plain>(&hosts, Some("first")).await;
+    let limits_after_command = async || {
+        client.call(&script(&["SELECT 1"])).await.unwrap();
+        let file = Connection::open(hosts.path("0/replica-state/group-1-1/state.sqlite")).unwrap();
+        file.query_row("SELECT limits FROM _synod_settings", [], |row| row.get::<_, Vec<u8>>(0)).unwrap()
+    };
+    let before = limits_after_command().await;
+    assert_eq!(limits_after_command().await, before);
+    for name in ["second", "third"] {
+        open::<Plain>(&hosts, Some(name)).await.call(&insert(1, 10)).await.unwrap();
+    }
+    assert_ne!(limits_after_command().await, before);
 }

@@ -208,7 +208,8 @@ impl Database {
         }
         self.tx.connection.cache_flush()?;
         let checkpoint_bytes = if needs.frees_space { 0 } else { self.checkpoint_bytes()? };
-        let needed_bytes = room_for_checkpoint(checkpoint_bytes, self.condition.databases_on_disk());
+        let needed_bytes =
+            room_for_checkpoint(checkpoint_bytes, self.monitor.condition().databases_on_disk());
         self.tx.guard.lock().work.look(needed_bytes)
     }
 
