@@ -5,6 +5,7 @@ use std::path::Path;
 use crate::container::{is_inside, take_each_byte};
 use crate::credit::insert;
 use crate::disks::free_bytes;
+use crate::limits::counting;
 use crate::support::{Plain, Rig, app, schema, script};
 
 #[synod_slow::slow]
@@ -138,11 +139,22 @@ fn a_command_with_long_values_is_refused_beside_a_virtual_table() {
     if !is_inside() {
         return;
     }
-    schema!(Searched, "CREATE TABLE t (v PRIMARY KEY) WITHOUT ROWID; CREATE VIRTUAL TABLE s USING fts5(v)");
+    schema!(
+        Searched,
+        "CREATE TABLE t (v); CREATE TABLE keyed (v PRIMARY KEY) WITHOUT ROWID; CREATE VIRTUAL TABLE s USING fts5(v)"
+    );
     let disk = Path::new("/dev/shm/0");
     std::fs::write(disk.join("ballast"), vec![1; free_bytes(disk) - (20 << 20)]).unwrap();
     let mut rig = Rig::<Searched>::open(app(), tempfile::tempdir_in(disk).unwrap()).unwrap().with_verdicts();
     rig.call(insert(5, 250_000)).unwrap();
     assert!(rig.call(insert(80, 250_000)).unwrap_err().contains("free disk space"));
+    // No hook counts these rows, so the trial begins on a full disk, and first waits for room.
+    let keyed = [script(&[&format!("{} INSERT INTO keyed SELECT randomblob(250000) FROM n", counting(80))])];
+    let mut replies = Vec::new();
+    synod_kit::until(|| {
+        replies = rig.batch(&keyed).0;
+        !replies.is_empty()
+    });
+    assert!(replies[0].as_ref().is_err_and(|why| why.contains("free disk space")));
     rig.run("DELETE FROM t");
 }
