@@ -83,9 +83,10 @@ pub(crate) fn flip_bit(data: &Path, rng: &mut Rng) -> Result<(PathBuf, u64)> {
     Ok((path.clone(), offset))
 }
 
-/// Whether a snapshot in this directory is a marker.
+/// Whether a snapshot in this directory is a marker. A temporary file doesn't count, because the next start deletes it.
 pub fn has_marker(snapshots: &Path) -> Result<bool> {
-    let contents: Result<Vec<_>, _> = files(snapshots)?.into_iter().map(fs::read).collect();
+    let published = files(snapshots)?.into_iter().filter(|it| it.extension().is_none_or(|it| it != "tmp"));
+    let contents: Result<Vec<_>, _> = published.map(fs::read).collect();
     Ok(contents?.iter().any(|it| it.starts_with(MARKER_MAGIC)))
 }
 
