@@ -1,5 +1,6 @@
 //! The database of one replica: its transactions and its own tables. Nothing here depends on the application's types.
 
+mod checkpoints;
 mod commands;
 mod connection;
 mod creation;
@@ -180,8 +181,9 @@ impl Database {
 
     /// The last commit, on a connection of its own.
     pub(crate) fn freeze(&self) -> Result<FrozenDatabase, Error> {
-        let witness = self.monitor.witness();
-        let connection = self.committed()?.freeze().inspect_err(|error| witness.note(error))?;
+        let (source, witness) = (self.committed()?, self.monitor.witness());
+        self.restart_log();
+        let connection = source.freeze().inspect_err(|error| witness.note(error))?;
         Ok(FrozenDatabase { connection, witness })
     }
 
@@ -491,18 +493,6 @@ impl Database {
             self.shrink(true);
         }
         Ok(())
-    }
-
-    /// Gives back the space of SQLite's write-ahead log, as far as readers allow. It keeps the pages of an undone transaction otherwise.
-    fn truncate_log(&self) -> Result<(), Error> {
-        self.try_truncate_log().map(drop)
-    }
-
-    /// Returns whether the readers have allowed it.
-    fn try_truncate_log(&self) -> Result<bool, Error> {
-        let is_busy: bool =
-            self.tx.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))?;
-        Ok(!is_busy)
     }
 
     /// Ends the transaction after a local error, so that a stalled replica doesn't hold the write lock, or the space that was missing.

@@ -83,6 +83,25 @@ fn a_frozen_state_ignores_later_commands() {
 }
 
 #[test]
+fn a_dump_that_follows_another_begins_with_one_page_in_the_write_ahead_log() {
+    let mut rig = Rig::<Plain>::new();
+    let running = rig.replica.snapshot().unwrap();
+    rig.run("INSERT INTO t VALUES (1, zeroblob(9000000))");
+    let (log, expected) = (rig.directory.path().join("state.sqlite-wal"), rig.snapshot());
+    assert!(log.metadata().unwrap().len() > 9_000_000);
+    drop(running);
+
+    let (frozen, mut written) = (rig.replica.snapshot().unwrap(), Vec::new());
+    assert!(log.metadata().unwrap().len() <= 8 << 20);
+    rig.run("INSERT INTO t VALUES (2, 'later')");
+    // A checkpoint copies only the pages that the oldest reader has begun with.
+    let copied = rig.outsider().query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| row.get(2));
+    assert_eq!(copied, Ok(1));
+    frozen(&mut written).unwrap();
+    assert!(written == expected);
+}
+
+#[test]
 fn a_restore_that_is_cut_short_changes_nothing() {
     let snapshot = filled().snapshot();
     let mut rig = Rig::<Odd>::new();

@@ -53,19 +53,6 @@ impl Database {
         self.monitor.condition().set_shrinking(pause.is_some());
     }
 
-    /// Follows the commit of a large command. SQLite would keep a long write-ahead log until the next write,
-    /// but another database may need that space earlier.
-    pub(super) fn shorten_log(&self) {
-        let shorten = || {
-            let bytes = fs::metadata(self.source.path.with_extension("sqlite-wal"))?.len();
-            if bytes > Self::KEPT_LOG_BYTES { self.truncate_log() } else { Ok(()) }
-        };
-        if let Err(error) = shorten() {
-            self.monitor.witness().note(&error);
-            tracing::warn!("{} keeps its write-ahead log for now: {error}", self.source.path.display());
-        }
-    }
-
     /// Returns whether nothing is left to do.
     fn try_shrink(&self, is_serving: bool) -> Result<bool, Error> {
         self.remove_copy()?;
