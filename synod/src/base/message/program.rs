@@ -9,6 +9,7 @@ use synod_service::internal::Variants;
 /// Format 5 adds the settings of SQL applications, and resets of the time. Formats 6 and 7 have settings with new rules for SQL.
 pub(crate) const LOG_FORMAT: u8 = 7;
 pub(crate) const FORMAT_5: u8 = 5;
+pub(crate) const FORMAT_7: u8 = 7;
 
 /// Limits on the size of an announcement. It omits further kinds, and the lists of variants that don't fit.
 const MAX_KINDS: usize = 128;

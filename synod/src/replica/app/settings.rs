@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 
 use super::erased::{AnyService, AppType};
 use super::requests::Serve;
-use crate::base::message::program::FORMAT_5;
+use crate::base::message::program::{FORMAT_5, FORMAT_7};
 use crate::net::rpc::Response;
 use crate::replica::group::DefaultReplica;
 use crate::replica::upkeep::claims::Claim;
@@ -23,6 +23,8 @@ const MAX_ENTRIES: usize = 64;
 const FEW_IN_FLIGHT: usize = 3;
 /// A command is assumed to change one page of a database, besides its own length. `synod-sqlite` limits what its commands write beyond that.
 const PAGE_BYTES: u64 = 4096;
+/// That limit needs log format 7. While a member can't read it, an SQL command is assumed to change this many pages.
+const UNLIMITED_SQL_PAGES: u64 = 32;
 
 /// Where the commands of a replica wait before they are proposed.
 pub(crate) struct SettingsTurn {
@@ -57,7 +59,7 @@ impl<'a> Configured<'a> {
         }
         // Boxed, so that this future stays small.
         Box::pin(async {
-            let bytes = request.len() as u64 + PAGE_BYTES;
+            let bytes = self.changed_bytes(once(request.len()));
             let place = self.place(replica, bytes, || self.claim_for_commands(bytes)).await;
             if self.app.is_sql {
                 self.update(replica, request).await?;
@@ -72,7 +74,7 @@ impl<'a> Configured<'a> {
         if self.app.is_sql && !self.holds() {
             None
         } else {
-            self.claim_for_commands(lengths.map(|it| it as u64 + PAGE_BYTES).sum())
+            self.claim_for_commands(self.changed_bytes(lengths))
         }
     }
 
@@ -105,6 +107,13 @@ impl<'a> Configured<'a> {
 
     fn claim_for_commands(&self, bytes: u64) -> Option<Claim> {
         if self.feed.condition().expects_verdicts() { None } else { self.node.space.try_claim(bytes) }
+    }
+
+    /// What commands of these lengths are assumed to change.
+    pub(super) fn changed_bytes(&self, lengths: impl Iterator<Item = usize>) -> u64 {
+        let is_unlimited = self.app.is_sql && self.node.versions.differ() && self.log_format() < FORMAT_7;
+        let pages = if is_unlimited { UNLIMITED_SQL_PAGES } else { 1 };
+        lengths.map(|it| it as u64 + pages * PAGE_BYTES).sum()
     }
 
     /// Whether this replica should [`refresh`](Self::refresh) the settings if it leads. No client comes before the command of a timer.

@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use synod_service::internal::Feed;
 use synod_service::{App, CallError};
 use tokio::time::{interval, timeout};
 
 use crate::api::node::Node;
 use crate::base::message::catalog::GroupSpec;
+use crate::base::message::program::Program;
 use crate::net::rpc::Description;
+use crate::replica::app::erased::AppType;
+use crate::replica::app::settings::{Configured, SettingsTurn};
 use crate::testing::Cluster;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -29,11 +33,15 @@ impl<const TIMED: bool> App for Count<TIMED> {
 
 /// The third node is the old one, and has no replica of a group.
 async fn mixed_cluster<A: App + Default>() -> Cluster<A> {
+    announcing(None).await
+}
+
+async fn announcing<A: App + Default>(program: Option<Program>) -> Cluster<A> {
     let build = |storage| Node::builder(storage, A::default()).group_kind("count", A::default);
     let cluster = Cluster::start_with(3, build).await.unwrap();
     cluster.node(0).groups().drain(3).await.unwrap();
     cluster.node(0).groups().create("a", GroupSpec::new("count").replicas(2)).await.unwrap();
-    cluster.node(2).running.group.versions.change(|state| state.own = None);
+    cluster.node(2).running.group.versions.change(|state| state.own = program);
     let noticed = async {
         let mut ticks = interval(Duration::from_millis(100));
         while ![0, 1].into_iter().all(|at| cluster.node(at).running.group.versions.differ()) {
@@ -88,4 +96,17 @@ async fn a_group_takes_fenced_commands_once_no_member_runs_an_older_synod() {
     assert_eq!(cluster.node(0).call_fenced(&lock, &()).await, Ok(1));
     cluster.restart(2).await.unwrap();
     assert_eq!(group.call_fenced(&lock, &()).await, Ok(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_sql_command_claims_more_space_only_while_a_member_is_below_log_format_7() {
+    for (log_format, sql_bytes) in [(6, 128 << 10), (7, 4 << 10)] {
+        let cluster = announcing::<Count<false>>(Some(Program { log_format, ..Program::default() })).await;
+        let (feed, turn) = (&Feed::default(), &SettingsTurn::default());
+        for (is_sql, bytes) in [(true, sql_bytes), (false, 4 << 10)] {
+            let app = AppType { is_sql, ..AppType::of::<Count<false>>() };
+            let configured = Configured { node: &cluster.node(0).running.group, app, feed, turn };
+            assert_eq!(configured.changed_bytes([10, 20].into_iter()), 2 * bytes + 30);
+        }
+    }
 }
