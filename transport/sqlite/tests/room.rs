@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use synod_transport::service::Service as _;
+
 use crate::container::{is_inside, take_each_byte};
 use crate::credit::insert;
 use crate::disks::free_bytes;
@@ -157,4 +159,24 @@ fn a_command_with_long_values_is_refused_beside_a_virtual_table() {
     });
     assert!(replies[0].as_ref().is_err_and(|why| why.contains("free disk space")));
     rig.run("DELETE FROM t");
+}
+
+#[synod_slow::slow]
+#[test]
+fn a_dump_begins_with_a_checkpoint_only_if_that_fits() {
+    if !is_inside() {
+        return;
+    }
+    let disk = Path::new("/dev/shm/0");
+    let mut rig = Rig::<Plain>::open(app(), tempfile::tempdir_in(disk).unwrap()).unwrap();
+    let running = rig.replica.snapshot().unwrap();
+    // The table and its index take 10 MB.
+    rig.run("INSERT INTO t VALUES (1, zeroblob(5000000))");
+    drop(running);
+    for (free, fits) in [(8 << 20, false), (12 << 20, true)] {
+        std::fs::write(disk.join("ballast"), vec![1; free_bytes(disk) - free]).unwrap();
+        rig.snapshot();
+        assert_eq!(free_bytes(disk) < free, fits);
+        std::fs::remove_file(disk.join("ballast")).unwrap();
+    }
 }

@@ -86,7 +86,7 @@ fn a_frozen_state_ignores_later_commands() {
 fn a_dump_that_follows_another_begins_with_one_page_in_the_write_ahead_log() {
     let mut rig = Rig::<Plain>::new();
     let running = rig.replica.snapshot().unwrap();
-    rig.run("INSERT INTO t VALUES (1, zeroblob(9000000))");
+    rig.run("INSERT INTO t VALUES (1, zeroblob(5000000))");
     let (log, expected) = (rig.directory.path().join("state.sqlite-wal"), rig.snapshot());
     assert!(log.metadata().unwrap().len() > 9_000_000);
     drop(running);

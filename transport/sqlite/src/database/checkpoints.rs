@@ -4,8 +4,20 @@ use std::fs;
 
 use super::Database;
 use crate::error::Error;
+use crate::growth::PAGE_BYTES;
 
 impl Database {
+    /// How much the database's file grows when it takes the pages of the write-ahead log.
+    pub(super) fn checkpoint_bytes(&self) -> Result<u64, Error> {
+        let pages: u64 = self.tx.connection.query_row("/*synod*/ PRAGMA page_count", [], |row| row.get(0))?;
+        Ok(pages.saturating_mul(PAGE_BYTES).saturating_sub(fs::metadata(&self.source.path)?.len()))
+    }
+
+    /// A checkpoint that doesn't fit would only take the room for deletions.
+    pub(super) fn checkpoint_fits(&self) -> Result<bool, Error> {
+        Ok(self.checkpoint_bytes()? <= self.available_bytes()?)
+    }
+
     /// Gives back the space of SQLite's write-ahead log, as far as readers allow. It keeps the pages of an undone transaction otherwise.
     pub(super) fn truncate_log(&self) -> Result<(), Error> {
         self.try_truncate_log().map(drop)
@@ -24,13 +36,16 @@ impl Database {
         self.if_log_is_long(Self::truncate_log);
     }
 
-    /// Precedes a dump, which may directly follow another one. A reader searches all of the write-ahead log
-    /// that it has begun with for each page, so its time would grow with the square of the database's size.
+    /// Precedes a dump, which may directly follow another one. For each page, a reader searches the part of the
+    /// write-ahead log that had no checkpoint when it began. That cost grows with the square of the database's size.
     ///
-    /// The write starts that log anew, and leaves one page in it. While a reader that has begun with none runs,
-    /// each commit sorts the whole log for a checkpoint that then fails.
+    /// The write starts that log anew, unless a query still uses it. It also gives the dump one page to begin
+    /// with. Without any, each commit during the dump would sort the whole log for a checkpoint that then fails.
     pub(super) fn restart_log(&self) {
         self.if_log_is_long(|this| {
+            if !this.checkpoint_fits()? {
+                return Ok(());
+            }
             let connection = &this.tx.connection;
             let (_, logged, copied): (bool, i64, i64) =
                 connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| row.try_into())?;

@@ -8,7 +8,6 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 
 use super::Database;
 use crate::error::Error;
-use crate::growth::PAGE_BYTES;
 
 const HEADER_BYTES: u64 = 32;
 const FRAME_HEADER_BYTES: u64 = 24;
@@ -28,17 +27,10 @@ impl Database {
                 self.tx.connection.execute_batch("ROLLBACK")?;
             }
         }
-        // A checkpoint that doesn't fit would only take the room for deletions.
-        if self.checkpoint_bytes()? > self.available_bytes()? {
+        if !self.checkpoint_fits()? {
             return Ok(());
         }
         self.truncate_log().or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
-    }
-
-    /// How much the database's file grows when it takes the pages of the write-ahead log.
-    pub(super) fn checkpoint_bytes(&self) -> Result<u64, Error> {
-        let pages: u64 = self.tx.connection.query_row("/*synod*/ PRAGMA page_count", [], |row| row.get(0))?;
-        Ok(pages.saturating_mul(PAGE_BYTES).saturating_sub(std::fs::metadata(&self.source.path)?.len()))
     }
 
     /// Leaves a transaction open. Its write lock keeps other programs from appending meanwhile.
