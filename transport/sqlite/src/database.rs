@@ -482,7 +482,7 @@ impl Database {
         let may_shrink = self.may_shrink()?;
         self.tx.own("/*synod*/ COMMIT", [])?;
         if self.extent == Extent::Large {
-            self.shorten_log();
+            self.settle_log();
         }
         (self.extent, self.uncommitted_steps, self.has_new_schema) = (Extent::Small, 0, false);
         (self.has_rolled_back, self.awaits_restore) = (false, false);

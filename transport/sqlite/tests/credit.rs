@@ -107,6 +107,16 @@ fn a_large_command_gives_back_its_write_ahead_log() {
     assert_eq!(log.metadata().unwrap().len(), 0);
 }
 
+#[test]
+fn a_large_command_leaves_no_more_than_the_credit_for_a_later_checkpoint() {
+    let mut rig = Rig { free_bytes: Some(FREE_BYTES / 2), ..Rig::<Unindexed>::new() };
+    let file = rig.directory.path().join("state.sqlite");
+    rig.run("INSERT INTO t (v) VALUES (zeroblob(1500000))");
+    assert!(file.metadata().unwrap().len() < 100_000);
+    rig.run("INSERT INTO t (v) VALUES (zeroblob(1000000))");
+    assert!(file.metadata().unwrap().len() > 2_500_000);
+}
+
 #[synod_slow::slow]
 #[tokio::test]
 async fn a_node_counts_the_databases_that_it_runs() {

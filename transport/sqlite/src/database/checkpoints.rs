@@ -5,6 +5,7 @@ use std::fs;
 use super::Database;
 use crate::error::Error;
 use crate::growth::PAGE_BYTES;
+use crate::limits::Limits;
 
 impl Database {
     /// How much the database's file grows when it takes the pages of the write-ahead log.
@@ -30,10 +31,19 @@ impl Database {
         Ok(!is_busy)
     }
 
-    /// Follows the commit of a large command. SQLite would keep a long write-ahead log until the next write,
-    /// but another database may need that space earlier.
-    pub(super) fn shorten_log(&self) {
-        self.if_log_is_long(Self::truncate_log);
+    /// Follows the commit of a large command, for the sake of the other databases on the disk. They may need the
+    /// space of a long write-ahead log before this one's next write. And they set aside only one
+    /// [credit](crate::limits) for its next checkpoint, so a larger checkpoint can't wait.
+    pub(super) fn settle_log(&self) {
+        self.attempt(|| {
+            if self.is_log_long()? {
+                self.truncate_log()
+            } else if self.owes_more_than_credit()? {
+                self.checkpoint().map(drop)
+            } else {
+                Ok(())
+            }
+        });
     }
 
     /// Precedes a dump, which may directly follow another one. For each page, a reader searches the part of the
@@ -42,14 +52,9 @@ impl Database {
     /// The write starts that log anew, unless a query still uses it. It also gives the dump one page to begin
     /// with. Without any, each commit during the dump would sort the whole log for a checkpoint that then fails.
     pub(super) fn restart_log(&self) {
-        self.if_log_is_long(|this| {
-            if !this.checkpoint_fits()? {
-                return Ok(());
-            }
-            let connection = &this.tx.connection;
-            let (_, logged, copied): (bool, i64, i64) =
-                connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| row.try_into())?;
-            if copied == logged {
+        self.attempt(|| {
+            if self.is_log_long()? && self.checkpoint()? {
+                let connection = &self.tx.connection;
                 let format: i32 = connection.pragma_query_value(None, "user_version", |row| row.get(0))?;
                 connection.pragma_update(None, "user_version", format)?;
             }
@@ -57,12 +62,27 @@ impl Database {
         });
     }
 
-    fn if_log_is_long(&self, shorten: fn(&Self) -> Result<(), Error>) {
-        let shorten = || {
-            let bytes = fs::metadata(self.source.path.with_extension("sqlite-wal"))?.len();
-            if bytes > Self::KEPT_LOG_BYTES { shorten(self) } else { Ok(()) }
-        };
-        if let Err(error) = shorten() {
+    /// Copies what readers allow into the database's file, if it fits. Returns whether that was the whole log.
+    fn checkpoint(&self) -> Result<bool, Error> {
+        if !self.checkpoint_fits()? {
+            return Ok(false);
+        }
+        let (_, logged, copied): (bool, i64, i64) =
+            self.tx.connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| row.try_into())?;
+        Ok(copied == logged)
+    }
+
+    fn is_log_long(&self) -> Result<bool, Error> {
+        Ok(fs::metadata(self.source.path.with_extension("sqlite-wal"))?.len() > Self::KEPT_LOG_BYTES)
+    }
+
+    fn owes_more_than_credit(&self) -> Result<bool, Error> {
+        self.limits.and_then(Limits::credit).map_or(Ok(false), |credit| Ok(self.checkpoint_bytes()? > credit))
+    }
+
+    /// The database works without these steps, so a failure is only reported.
+    fn attempt(&self, step: impl FnOnce() -> Result<(), Error>) {
+        if let Err(error) = step() {
             self.monitor.witness().note(&error);
             tracing::warn!("{} keeps its write-ahead log for now: {error}", self.source.path.display());
         }
