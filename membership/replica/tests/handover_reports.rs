@@ -20,6 +20,7 @@ const PROMPT_MS: u64 = 700;
 const PROMPT: Duration = Duration::from_millis(PROMPT_MS);
 
 /// <https://github.com/etcd-io/etcd/issues/15702>
+#[synod_slow::slow]
 #[test]
 fn a_whole_cluster_stops_promptly_in_any_order() {
     with_both_protocols(false, async |world| {
@@ -36,6 +37,7 @@ fn a_whole_cluster_stops_promptly_in_any_order() {
 }
 
 /// <https://github.com/etcd-io/etcd/issues/15702>
+#[synod_slow::slow]
 #[test]
 fn a_leader_stops_although_all_followers_hang() {
     with_both_protocols(false, async |world| {
@@ -49,6 +51,7 @@ fn a_leader_stops_although_all_followers_hang() {
 }
 
 /// <https://github.com/canonical/go-dqlite/pull/118>
+#[synod_slow::slow]
 #[test]
 fn the_only_voter_stops_without_waiting_for_its_learner() {
     with_both_protocols(false, async |world| {
@@ -62,6 +65,7 @@ fn the_only_voter_stops_without_waiting_for_its_learner() {
 }
 
 /// <https://github.com/baidu/braft/issues/264>
+#[synod_slow::slow]
 #[test]
 fn a_stopping_leader_passes_over_a_follower_that_has_just_died() {
     with_both_protocols(false, async |world| {
@@ -74,6 +78,7 @@ fn a_stopping_leader_passes_over_a_follower_that_has_just_died() {
 }
 
 /// <https://github.com/databendlabs/openraft/issues/2088>
+#[synod_slow::slow]
 #[test]
 fn a_stopping_leader_passes_over_a_follower_that_has_missed_heartbeats() {
     with_both_protocols(false, async |world| {
@@ -88,6 +93,7 @@ fn a_stopping_leader_passes_over_a_follower_that_has_missed_heartbeats() {
 }
 
 /// A deploy of five nodes may replace two at a time.
+#[synod_slow::slow]
 #[test]
 fn the_leader_and_a_follower_stop_at_about_the_same_time() {
     with_both_protocols(false, async |world| {
@@ -103,6 +109,7 @@ fn the_leader_and_a_follower_stop_at_about_the_same_time() {
 }
 
 /// <https://github.com/rqlite/rqlite/issues/1132>
+#[synod_slow::slow]
 #[test]
 fn the_callers_of_a_stopping_follower_learn_their_outcomes() {
     with_both_protocols(false, async |world| {
@@ -119,6 +126,7 @@ fn the_callers_of_a_stopping_follower_learn_their_outcomes() {
 }
 
 /// <https://github.com/rqlite/rqlite/issues/1132>. The process exits as soon as `stop` returns.
+#[synod_slow::slow]
 #[test]
 fn a_leader_that_exits_after_its_stop_has_answered_all_forwarded_writes() {
     with_both_protocols(false, async |world| {
@@ -134,6 +142,7 @@ fn a_leader_that_exits_after_its_stop_has_answered_all_forwarded_writes() {
 }
 
 /// <https://github.com/lni/dragonboat/issues/270>. A node counts as ready once it has served a read.
+#[synod_slow::slow]
 #[test]
 fn a_rolling_restart_without_pauses_needs_no_election_timeout() {
     with_both_protocols(false, async |world| {
@@ -151,6 +160,7 @@ fn a_rolling_restart_without_pauses_needs_no_election_timeout() {
 }
 
 /// <https://github.com/etcd-io/etcd/issues/9566>
+#[synod_slow::slow]
 #[test]
 fn a_read_that_meets_a_handover_is_repeated_promptly() {
     with_both_protocols(false, async |world| {
@@ -167,6 +177,7 @@ fn a_read_that_meets_a_handover_is_repeated_promptly() {
 }
 
 /// <https://github.com/databendlabs/openraft/issues/1805>
+#[synod_slow::slow]
 #[test]
 fn the_only_voter_is_replaced_right_after_a_promotion() {
     with_both_protocols(false, async |world| {
@@ -181,6 +192,7 @@ fn the_only_voter_is_replaced_right_after_a_promotion() {
 }
 
 /// <https://github.com/tikv/tikv/pull/16239>
+#[synod_slow::slow]
 #[test]
 fn the_only_follower_that_applies_succeeds_a_removed_leader() {
     with_both_protocols(false, async |world| {
@@ -199,6 +211,7 @@ fn the_only_follower_that_applies_succeeds_a_removed_leader() {
 }
 
 /// <https://github.com/kubernetes/kubeadm/issues/3287>, during a deploy.
+#[synod_slow::slow]
 #[test]
 fn a_new_learner_is_promoted_in_one_call_while_the_leader_stops() {
     with_both_protocols(false, async |world| {
@@ -217,6 +230,7 @@ fn a_new_learner_is_promoted_in_one_call_while_the_leader_stops() {
 }
 
 /// <https://github.com/nats-io/nats-streaming-server/issues/1225>, with a host that runs two of the nodes.
+#[synod_slow::slow]
 #[test]
 fn the_leader_and_a_follower_are_killed_together() {
     with_both_protocols(false, async |world| {
@@ -230,6 +244,7 @@ fn the_leader_and_a_follower_are_killed_together() {
 }
 
 /// No connection is refused, because a supervisor restarts the process at once.
+#[synod_slow::slow]
 #[test]
 fn a_killed_leader_that_is_back_at_once_is_replaced_promptly() {
     with_both_protocols(false, async |world| {
@@ -240,6 +255,7 @@ fn a_killed_leader_that_is_back_at_once_is_replaced_promptly() {
 }
 
 /// <https://github.com/etcd-io/etcd/issues/9333>
+#[synod_slow::slow]
 #[test]
 fn followers_that_are_killed_and_return_cause_no_election() {
     with_both_protocols(false, async |world| {
@@ -256,6 +272,7 @@ fn followers_that_are_killed_and_return_cause_no_election() {
 }
 
 /// <https://github.com/redpanda-data/redpanda/issues/2606>, <https://github.com/hashicorp/raft/pull/487>
+#[synod_slow::slow]
 #[test]
 fn under_load_a_transfer_through_any_member_returns_once_its_target_leads() {
     with_both_protocols(false, async |world| {
@@ -271,6 +288,7 @@ fn under_load_a_transfer_through_any_member_returns_once_its_target_leads() {
 
 /// <https://github.com/redpanda-data/redpanda/pull/3446>, <https://github.com/hashicorp/raft/pull/398>,
 /// <https://github.com/rqlite/rqlite/pull/2384>
+#[synod_slow::slow]
 #[test]
 fn a_needless_or_impossible_transfer_is_answered_at_once() {
     with_both_protocols(false, async |world| {
@@ -288,6 +306,7 @@ fn a_needless_or_impossible_transfer_is_answered_at_once() {
 }
 
 /// <https://github.com/baidu/braft/issues/264>, <https://github.com/hashicorp/raft/pull/493>
+#[synod_slow::slow]
 #[test]
 fn a_transfer_to_a_dead_or_hanging_voter_holds_up_no_write() {
     with_both_protocols(false, async |world| {
@@ -304,6 +323,7 @@ fn a_transfer_to_a_dead_or_hanging_voter_holds_up_no_write() {
 }
 
 /// <https://github.com/etcd-io/etcd/issues/11326>
+#[synod_slow::slow]
 #[test]
 fn the_target_of_a_transfer_is_demoted_meanwhile() {
     with_both_protocols(false, async |world| {
@@ -324,6 +344,7 @@ fn the_target_of_a_transfer_is_demoted_meanwhile() {
 }
 
 /// <https://github.com/tarantool/tarantool/issues/9855>
+#[synod_slow::slow]
 #[test]
 fn a_transfer_without_a_target_moves_the_leadership_once() {
     with_both_protocols(false, async |world| {
@@ -337,6 +358,7 @@ fn a_transfer_without_a_target_moves_the_leadership_once() {
 }
 
 /// <https://github.com/hashicorp/raft/issues/524>
+#[synod_slow::slow]
 #[test]
 fn a_voter_that_was_demoted_while_cut_off_returns_quietly() {
     with_both_protocols(false, async |world| {
@@ -354,6 +376,7 @@ fn a_voter_that_was_demoted_while_cut_off_returns_quietly() {
 }
 
 /// <https://github.com/hashicorp/raft/pull/384>, <https://github.com/hashicorp/vault/pull/8547>
+#[synod_slow::slow]
 #[test]
 fn a_late_listener_learns_that_the_leadership_was_lost_and_regained() {
     with_both_protocols(false, async |world| {
@@ -369,6 +392,7 @@ fn a_late_listener_learns_that_the_leadership_was_lost_and_regained() {
 }
 
 /// <https://github.com/hashicorp/raft/issues/509>, <https://github.com/eBay/NuRaft/pull/662>
+#[synod_slow::slow]
 #[test]
 fn the_leadership_begins_after_the_log_is_replayed() {
     with_both_protocols(false, async |world| {
@@ -387,6 +411,7 @@ fn the_leadership_begins_after_the_log_is_replayed() {
     });
 }
 
+#[synod_slow::slow]
 #[test]
 fn being_cut_off_or_stopped_ends_the_leadership_and_all_waiting() {
     with_both_protocols(false, async |world| {
@@ -406,6 +431,7 @@ fn being_cut_off_or_stopped_ends_the_leadership_and_all_waiting() {
 }
 
 /// <https://github.com/hashicorp/consul/pull/5247>, <https://github.com/hashicorp/consul/pull/2911>
+#[synod_slow::slow]
 #[test]
 fn a_leaders_task_that_cannot_start_passes_the_leadership_on() {
     with_both_protocols(false, async |world| {
@@ -433,6 +459,7 @@ fn a_leaders_task_that_cannot_start_passes_the_leadership_on() {
 }
 
 /// <https://github.com/hashicorp/raft/issues/56>, <https://github.com/hashicorp/raft/issues/637>
+#[synod_slow::slow]
 #[test]
 fn a_snapshot_succeeds_with_nothing_new_and_right_after_a_restart() {
     with_both_protocols(false, async |world| {
@@ -448,6 +475,7 @@ fn a_snapshot_succeeds_with_nothing_new_and_right_after_a_restart() {
 
 /// <https://github.com/ipfs-cluster/ipfs-cluster/issues/275>,
 /// <https://github.com/databendlabs/openraft/issues/1829>
+#[synod_slow::slow]
 #[test]
 fn snapshots_that_overlap_each_other_and_a_promotion_cover_what_was_applied() {
     with_both_protocols(false, async |world| {

@@ -12,6 +12,7 @@ use crate::common::{ABC, Address, World, founders, others, with_both_protocols};
 const MILLISECOND: Duration = Duration::from_millis(1);
 
 /// logcabin/logcabin#97, hashicorp/raft#28 and eBay/NuRaft#274.
+#[synod_slow::slow]
 #[test]
 fn a_write_waits_for_no_earlier_write_no_heartbeat_and_only_one_disk() {
     with_both_protocols(false, async |world| {
@@ -22,6 +23,7 @@ fn a_write_waits_for_no_earlier_write_no_heartbeat_and_only_one_disk() {
 }
 
 /// svix/diom#271 and etcd-io/etcd#8190.
+#[synod_slow::slow]
 #[test]
 fn concurrent_writes_share_a_batch_and_its_commit_needs_no_message() {
     with_both_protocols(false, async |world| {
@@ -40,6 +42,7 @@ fn concurrent_writes_share_a_batch_and_its_commit_needs_no_message() {
 }
 
 /// etcd-io/etcd#14501.
+#[synod_slow::slow]
 #[test]
 fn a_follower_with_a_slow_disk_delays_no_write_not_even_those_of_its_own_callers() {
     with_both_protocols(false, async |world| {
@@ -51,6 +54,7 @@ fn a_follower_with_a_slow_disk_delays_no_write_not_even_those_of_its_own_callers
 }
 
 /// cockroachdb/cockroach#27983.
+#[synod_slow::slow]
 #[test]
 fn a_returning_follower_applies_while_it_catches_up_in_few_round_trips() {
     with_both_protocols(false, async |world| {
@@ -74,6 +78,7 @@ fn a_returning_follower_applies_while_it_catches_up_in_few_round_trips() {
 }
 
 /// etcd-io/etcd#7109.
+#[synod_slow::slow]
 #[test]
 fn a_read_takes_one_round_trip_and_waits_for_no_disk() {
     with_both_protocols(false, async |world| {
@@ -86,6 +91,7 @@ fn a_read_takes_one_round_trip_and_waits_for_no_disk() {
 }
 
 /// databendlabs/openraft#1852.
+#[synod_slow::slow]
 #[test]
 fn a_read_outlasts_an_outage_of_several_heartbeats() {
     with_both_protocols(false, async |world| {
@@ -103,6 +109,7 @@ fn a_read_outlasts_an_outage_of_several_heartbeats() {
 }
 
 /// yugabyte/yugabyte-db#4042 and facebook/kuduraft#126.
+#[synod_slow::slow]
 #[test]
 fn a_leader_does_not_keep_sending_entries_to_a_dead_follower() {
     with_both_protocols(false, async |world| {

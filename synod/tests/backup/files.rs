@@ -35,6 +35,7 @@ fn refused(data: &Path, bytes: &[u8]) -> BackupError {
     error
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn every_truncation_and_every_flipped_bit_is_refused() {
     let (data, file) = small_backup().await;

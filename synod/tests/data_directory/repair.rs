@@ -188,6 +188,7 @@ async fn a_damaged_copy_of_a_running_node_is_refused_and_replaces_nobody() {
     hosts.assert_current(3).await;
 }
 
+#[synod_slow::slow]
 #[tokio::test]
 async fn two_of_five_heal_at_once_even_at_new_addresses() {
     for protocol in PROTOCOLS {

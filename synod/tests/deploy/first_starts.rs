@@ -34,6 +34,7 @@ async fn assert_waits_for(old: &[SumNode], starting: Starting) -> Vec<SumNode> {
     started
 }
 
+#[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_restored_member_waits_until_its_working_cluster_is_stopped() {
     for protocol in PROTOCOLS {
