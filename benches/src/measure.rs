@@ -52,7 +52,7 @@ pub fn median(rounds: &[f64]) -> f64 {
     sorted.sort_unstable_by(f64::total_cmp);
     let middle = sorted.len() / 2;
     let above = sorted.get(middle).copied().unwrap_or_default();
-    let below = if sorted.len() % 2 == 0 { middle.saturating_sub(1) } else { middle };
+    let below = if sorted.len().is_multiple_of(2) { middle.saturating_sub(1) } else { middle };
     f64::midpoint(sorted.get(below).copied().unwrap_or_default(), above)
 }
 

@@ -28,7 +28,7 @@ pub fn cells(figures: &[&Figure]) -> Vec<Vec<String>> {
         let values = columns.iter().map(|(_, column)| value(column));
         let ratios = references.iter().map(|(ours, _)| Some(value(leading)? / ours.value));
         let mut row = vec![implementation.clone()];
-        row.extend(values.chain(ratios).map(|value| value.map(short).unwrap_or_default()));
+        row.extend(values.chain(ratios).map(|value| value.map_or_default(short)));
         rows.push(row);
     }
     rows

@@ -70,27 +70,33 @@ macro_rules! number {
 
 number!(
     /// A member of a cluster. Ids are never reused.
-    NodeId, "n"
+    NodeId,
+    "n"
 );
 number!(
     /// Counts the starts of a node, so that peers can tell a restart from a reconnect.
-    Incarnation, "incarnation"
+    Incarnation,
+    "incarnation"
 );
 number!(
     /// A period with at most one leader: a term in Raft, a ballot's round in Paxos.
-    Term, "t"
+    Term,
+    "t"
 );
 number!(
     /// An index in a replicated log. The first entry has index 1; 0 means "before the first entry".
-    LogIndex, "i"
+    LogIndex,
+    "i"
 );
 number!(
     /// Numbers the atomic writes of a machine: 1, 2, 3, … It starts again at 1 whenever the store is opened.
-    WriteId, "w"
+    WriteId,
+    "w"
 );
 number!(
     /// Identifies a request. The caller chooses it, and the [`Event`](crate::machine::Event) with the answer contains it.
-    Tag, "tag"
+    Tag,
+    "tag"
 );
 
 impl LogIndex {

@@ -195,7 +195,7 @@ impl Simulated for Broken {
 
     fn crash(mut self, rng: &mut Rng) -> Self {
         let kept = usize::try_from(rng.below(self.unsynced.len() as u64 + 1)).unwrap();
-        let mut batches: Vec<Owned> = self.unsynced.drain(..).collect();
+        let mut batches: Vec<Owned> = std::mem::take(&mut self.unsynced);
         match self.fault {
             Fault::TearsABatch if kept < batches.len() => {
                 batches.truncate(kept + 1);

@@ -29,7 +29,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
     if cargo.status().context("cannot start cargo")?.success() {
         return Ok(Verdict::Holds);
     }
-    let only = args.only.as_ref().map(|only| format!(" {only}")).unwrap_or_default();
+    let only = args.only.as_ref().map_or_default(|only| format!(" {only}"));
     println!("A test failed. To repeat it: cargo xtask browser{only}");
     Ok(Verdict::Broken)
 }

@@ -143,7 +143,7 @@ pub(crate) fn run(args: &Args) -> Result<Verdict> {
         interleavings += report.searches.iter().map(|search| search.interleavings).sum::<u64>();
         if let Some(complaint) = report.complaint(args.only.is_some()) {
             broken = true;
-            let test = report.failed.first().map(|test| format!(" --only {test}")).unwrap_or_default();
+            let test = report.failed.first().map_or_default(|test| format!(" --only {test}"));
             println!("{complaint}. To repeat it: cargo xtask loom {name}{test}");
         }
     }

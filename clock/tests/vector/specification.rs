@@ -70,10 +70,10 @@ impl State {
             assert!(left.iter().all(|(_, counter)| *counter > 0), "NoZeroKept: {left:?}");
         }
         for (clock, past) in self.clocks.iter().zip(&self.pasts) {
-            for process in 0..self.clocks.len() {
+            for (process, own) in self.clocks.iter().enumerate() {
                 let known = past.iter().filter(|(whose, _)| *whose == process).count();
                 assert_eq!(clock.get(&process), u64::try_from(known).unwrap(), "ClockCountsPast");
-                assert!(clock.get(&process) <= self.clocks[process].get(&process), "OwnIsNewest");
+                assert!(clock.get(&process) <= own.get(&process), "OwnIsNewest");
             }
         }
     }

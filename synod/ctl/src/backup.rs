@@ -182,7 +182,7 @@ fn directory_fields(info: &DirectoryInfo) -> Vec<(&'static str, Value)> {
         members.iter().map(|(id, member): (NodeId, &Member)| {
             let node = info.names.get(&member.store.0).cloned().unwrap_or_else(|| member.address.to_string());
             // A restored node has no address before its first start.
-            let node = Some(node).filter(|_| member.address.port() != 0);
+            let node = (member.address.port() != 0).then_some(node);
             json!({ "id": id.get(), "node": node, "role": if members.votes(id) { "voter" } else { "learner" } })
         })
     });

@@ -170,7 +170,7 @@ impl MemoryStorage {
         let (base, last) = (contents.log.summary().base, contents.log.last());
         let covered = contents.snapshots.newest().ok().flatten().map_or(base, |snapshot| snapshot.at);
         let index = covered.index.max(base.index.next());
-        contents.damaged.0 = Some(index).filter(|_| is_damaged && index <= last.index);
+        contents.damaged.0 = (is_damaged && index <= last.index).then_some(index);
         contents.noticed.retain(|part| *part != Part::Log);
     }
 

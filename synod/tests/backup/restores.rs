@@ -30,7 +30,7 @@ async fn restores_what_was_acknowledged_under_load(protocol: Protocol, format: F
         let (client, acknowledged, count) =
             (remote.client::<Texts>(), Arc::clone(&acknowledged), count.clone());
         writers.spawn(async move {
-            for number in 0.. {
+            for number in 0..u64::MAX {
                 let text = format!("{writer}/{number} {}", "x".repeat(4000));
                 client.call(&text).await.unwrap();
                 acknowledged.lock().unwrap().insert(text);

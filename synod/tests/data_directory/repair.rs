@@ -118,8 +118,8 @@ async fn without_an_intact_quorum_nodes_wait_and_keep_their_files() {
             prepare(&mut hosts, at).await;
             hosts.restart(at).await;
         }
-        for at in 0..count {
-            hosts.nodes[at].stop().await;
+        for node in &hosts.nodes[..count] {
+            node.stop().await;
         }
         let all = |hosts: &Replicas| (0..count).map(|at| contents(&hosts.site.path(at))).collect::<Vec<_>>();
         let intact = all(&hosts);

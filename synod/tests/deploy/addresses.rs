@@ -33,7 +33,7 @@ async fn a_malformed_address_fails_at_once_with_its_cause() {
 #[tokio::test]
 async fn the_port_of_an_http_server_is_named_as_such() {
     // Some answer at the first wrong byte, and others at the end of the line.
-    for delimiter in [b' ', b'\n'] {
+    for delimiter in *b" \n" {
         let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = server.local_addr().unwrap().to_string();
         let server = tokio::spawn(async move {

@@ -80,7 +80,7 @@ impl AsyncService for Text {
     }
 
     async fn sync_as_snapshot(&mut self) -> Result<Option<LogIndex>, StoreError> {
-        Ok(Some(self.applied().await?).filter(|_| self.syncs))
+        Ok(self.syncs.then_some(self.applied().await?))
     }
 
     async fn restore(&mut self, snapshot: &mut SnapshotReader) -> Result<(), StoreError> {

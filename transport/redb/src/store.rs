@@ -174,7 +174,7 @@ impl LogStore for RedbStore {
         let mut take = |entry: Entry| {
             let fits = bytes == 0 || bytes.saturating_add(entry.payload.len()) <= max_bytes;
             bytes = bytes.saturating_add(entry.payload.len().max(1));
-            found.extend(Some(entry).filter(|_| fits));
+            found.extend(fits.then_some(entry));
             fits
         };
         let in_memory =

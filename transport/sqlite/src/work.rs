@@ -80,7 +80,7 @@ impl Work {
 
     /// Notes that a prepared statement begins, and returns the handler's count.
     pub(crate) fn begin(&mut self) -> Result<u64, Error> {
-        self.running = Some(0).filter(|_| !self.has_virtual_tables);
+        self.running = (!self.has_virtual_tables).then_some(0);
         self.check(self.done).map(|()| self.ticks)
     }
 

@@ -47,8 +47,10 @@ pub fn ntp_datagrams(data: &[u8]) {
 /// the client's (8).
 fn adjusted(datagram: &[u8], flags: u8, cookie: u64, now: UnixTime) -> Vec<u8> {
     let mut bytes = datagram.to_vec();
-    if flags & 4 != 0 {
-        bytes.first_mut().map(|first| *first = 0x24).unwrap_or_default();
+    if flags & 4 != 0
+        && let Some(first) = bytes.first_mut()
+    {
+        *first = 0x24;
     }
     if bytes.len() == Packet::LENGTH && flags & 2 != 0 {
         bytes[24..32].copy_from_slice(&cookie.to_be_bytes());

@@ -13,7 +13,7 @@ const PAGE: usize = 512;
 /// A file is refused, or gives a state that reads back. If the first bit is set, the checksums of the metas are corrected first.
 pub fn etcd_snapshot(data: &[u8]) {
     let (fix, mut file) = flag_and_rest(data);
-    file.chunks_exact_mut(PAGE).take(if fix { 2 } else { 0 }).for_each(seal);
+    file.as_chunks_mut::<PAGE>().0.iter_mut().take(if fix { 2 } else { 0 }).for_each(|page| seal(page));
     let Ok(Some(state)) = read_etcd_snapshot(Cursor::new(&file), HashCheck::Never) else { return };
     let (stored, mut copy) = (snapshot(&state), Etcd::default());
     copy.restore(&mut stored.as_slice()).expect("the state reads back");

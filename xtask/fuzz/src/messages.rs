@@ -176,7 +176,7 @@ pub fn host_frame(data: &[u8]) {
 /// Frames with and without payloads, some of them long.
 pub fn host_frame_seeds() -> Vec<Vec<u8>> {
     let frame = |message: &Message| {
-        let positions = message.span().map(|span| span.positions().collect::<Vec<_>>()).unwrap_or_default();
+        let positions = message.span().map_or_default(|span| span.positions().collect::<Vec<_>>());
         let entry = |(position, at): (Position, usize)| {
             let kind = if at == 0 { EntryKind::Blank } else { EntryKind::Command };
             Entry { position, kind, payload: vec![b'x'; at * 200].into() }

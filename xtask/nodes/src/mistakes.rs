@@ -60,7 +60,7 @@ pub(crate) struct Setup {
 }
 
 pub(crate) async fn simulate(seed: u64) -> Result<Report> {
-    let protocol = if seed % 2 == 0 { Protocol::Raft } else { Protocol::Paxos };
+    let protocol = if seed.is_multiple_of(2) { Protocol::Raft } else { Protocol::Paxos };
     let setup = Setup {
         protocol,
         has_group: seed % 4 < 2,

@@ -38,7 +38,8 @@ pub(crate) async fn simulate(seed: u64) -> Result<Report> {
 }
 
 async fn play(seed: u64) -> Result<()> {
-    let (mut rng, protocol) = (Rng::new(seed), if seed % 2 == 0 { Protocol::Raft } else { Protocol::Paxos });
+    let (mut rng, protocol) =
+        (Rng::new(seed), if seed.is_multiple_of(2) { Protocol::Raft } else { Protocol::Paxos });
     let snapshot_after = match seed % 3 {
         0 => 5,
         1 => 50,
@@ -79,7 +80,7 @@ fn builder(storage: MemoryStorage, protocol: Protocol, snapshot_after: u64) -> N
 }
 
 async fn use_group(client: &Client<Alarms>, (group, mut rng): (usize, Rng)) {
-    for number in 1.. {
+    for number in 1..u64::MAX {
         // Sometimes long enough for the group to fall asleep.
         let pause = if rng.below(10) == 0 { 3000 } else { 200 };
         sleep(Duration::from_millis(rng.below(pause))).await;

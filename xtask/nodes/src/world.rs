@@ -29,7 +29,7 @@ pub(crate) struct Setup {
 
 impl World {
     pub(crate) fn seeded(seed: u64) -> Self {
-        let protocol = if seed % 2 == 0 { Protocol::Raft } else { Protocol::Paxos };
+        let protocol = if seed.is_multiple_of(2) { Protocol::Raft } else { Protocol::Paxos };
         Self::new(seed, HOSTS, Duration::from_millis(5), |rng, _, _| {
             let (has_gossip, has_names) = (seed % 8 < 2, rng.below(2) == 0);
             let setup = Setup { protocol, has_gossip, has_names, compacts: true, addresses_used: HOSTS };

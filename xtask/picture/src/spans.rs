@@ -153,10 +153,10 @@ impl Open {
                 self.begin(run, lane, at, Slot::Role, what);
             }
         }
-        if let Some(commit) = state.get("commit").and_then(Value::as_number) {
-            if self.commits.insert(lane, commit) != Some(commit) {
-                run.commits.push((lane, at, commit));
-            }
+        if let Some(commit) = state.get("commit").and_then(Value::as_number)
+            && self.commits.insert(lane, commit) != Some(commit)
+        {
+            run.commits.push((lane, at, commit));
         }
     }
 }

@@ -17,7 +17,7 @@ pub(crate) fn lost_writes<'a, 'b>(
     for operation in history.iter().filter(|it| value_after(it).is_some()) {
         by_key.entry(&operation.key).or_default().push(operation);
     }
-    let writes = |key| by_key.get(key).map(Vec::as_slice).unwrap_or_default();
+    let writes = |key| by_key.get(key).map_or_default(Vec::as_slice);
     ends.into_iter().flat_map(|(key, value)| lost(value, writes(key))).collect()
 }
 

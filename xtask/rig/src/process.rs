@@ -60,7 +60,7 @@ pub fn in_parallel<J: Send, T: Send>(
 
 /// A value as the command line spells it.
 pub fn name(value: &impl clap::ValueEnum) -> String {
-    value.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
+    value.to_possible_value().map_or_default(|it| it.get_name().to_owned())
 }
 
 /// The command line that has started this task, for a shell.

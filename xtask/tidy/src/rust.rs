@@ -130,10 +130,10 @@ impl Visit<'_> for RustFile {
             _ => &[],
         };
         let test = self.note_if_test(attributes, item.span());
-        if let (true, syn::Item::Mod(module)) = (test, item) {
-            if module.content.is_none() {
-                self.test_modules.push(module_stem(&self.path, &module.ident.to_string()));
-            }
+        if let (true, syn::Item::Mod(module)) = (test, item)
+            && module.content.is_none()
+        {
+            self.test_modules.push(module_stem(&self.path, &module.ident.to_string()));
         }
         visit::visit_item(self, item);
     }

@@ -77,7 +77,7 @@ pub(crate) fn latency(bench: &str, figures: &[Figure]) -> Result<String> {
             for &(rate, y) in points {
                 let (plot, (low, high)) = (chart.plotting_area(), spread(rate));
                 let callers = rate.parameters.get("callers").or(rate.parameters.get("clients"));
-                let label = callers.map(u64::to_string).unwrap_or_default();
+                let label = callers.map_or_default(u64::to_string);
                 plot.draw(&ErrorBar::new_horizontal(y, low, rate.value, high, color.filled(), 7))?;
                 plot.draw(&(EmptyElement::at((rate.value, y)) + Text::new(label, (6, 5), (FONT.0, 13))))?;
             }

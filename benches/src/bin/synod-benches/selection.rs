@@ -73,7 +73,7 @@ impl<'a> Table<'a> {
     pub(crate) fn cells(&self, row: &str) -> Option<Vec<String>> {
         let cells = Vec::from_iter(self.columns.iter().map(|column| column.cell(row)));
         let (label, _) = cells.iter().flatten().next()?;
-        let values = cells.iter().map(|it| it.map(|(_, value)| short(value)).unwrap_or_default());
+        let values = cells.iter().map(|it| it.map_or_default(|(_, value)| short(value)));
         Some([(*label).to_owned()].into_iter().chain(values).collect())
     }
 }

@@ -51,7 +51,7 @@ fn cells(table: &Table<'_>) -> Vec<Vec<String>> {
     let mut all = vec![[table.header(), vec!["gives up".to_owned()]].concat()];
     for row in &table.rows {
         let last = table.columns.iter().rfind(|column| column.figure(row).is_some());
-        let given_up = last.map(|column| column.given_up(row).join(", ")).unwrap_or_default();
+        let given_up = last.map_or_default(|column| column.given_up(row).join(", "));
         all.extend(table.cells(row).map(|cells| [cells, vec![given_up]].concat()));
     }
     if all.iter().skip(1).all(|row| row.last().is_some_and(String::is_empty)) {

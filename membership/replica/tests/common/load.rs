@@ -76,7 +76,7 @@ impl Load {
 impl Tally {
     fn next(&mut self) -> Option<u64> {
         self.written += 1;
-        Some(self.written).filter(|_| !self.has_ended)
+        (!self.has_ended).then_some(self.written)
     }
 
     fn note(&mut self, id: u64, outcome: Result<u64, CallError>) {

@@ -136,7 +136,7 @@ impl Port {
         if !one_way.is_zero() {
             sleep_until(Instant::now() + one_way).await;
         }
-        self.answer(&to, start, Some(response).filter(|_| fault != 2))
+        self.answer(&to, start, (fault != 2).then_some(response))
     }
 
     pub(super) fn send_blocking(&self, to: &str, request: Bytes) -> io::Result<Bytes> {

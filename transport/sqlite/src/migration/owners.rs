@@ -79,7 +79,7 @@ impl Owners {
                 if references > 0 {
                     let former_name = self.former_names.get(name).cloned();
                     self.dropped.push(Dropped { name: name.clone(), former_name, parents, references });
-                    self.spared = Some(name.clone()).filter(|_| keys != Keys::Plain);
+                    self.spared = (keys != Keys::Plain).then(|| name.clone());
                 }
             }
             Effect::Rollback => self.doubt = Some("drops it and has a `ROLLBACK`"),

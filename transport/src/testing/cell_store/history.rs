@@ -40,7 +40,8 @@ fn one<H: Harness<Store: CellStore>>(cells: &mut Cells<'_, H>, rng: &mut Rng) ->
         }
         11..=13 => cells.read(&key(rng)),
         14 | 15 => {
-            let after = Some(key(rng)).filter(|_| rng.below(3) > 0);
+            let after = key(rng);
+            let after = (rng.below(3) > 0).then_some(after);
             list(&mut cells.it, after.as_ref(), usize::try_from(rng.below(6)).unwrap_or_default()).map(drop)
         }
         16 => poll(&mut cells.it),

@@ -97,7 +97,7 @@ impl<'a> Stream<'a> {
     }
 
     fn write(&mut self) -> Result<()> {
-        if self.written.len() % WRITES_PER_OBJECT != 0 {
+        if !self.written.len().is_multiple_of(WRITES_PER_OBJECT) {
             return self.update();
         }
         self.check_list()?;

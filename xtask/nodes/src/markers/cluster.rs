@@ -37,7 +37,7 @@ pub(super) struct Setup {
 
 impl Cluster {
     pub(super) async fn found(seed: u64) -> Result<Self> {
-        let protocol = if seed % 2 == 0 { Protocol::Raft } else { Protocol::Paxos };
+        let protocol = if seed.is_multiple_of(2) { Protocol::Raft } else { Protocol::Paxos };
         let mut this = Self::new(seed, VOTERS, Duration::from_millis(20), |rng, _, _| {
             let (snapshot_after, padding) = (rng.between(2, 4), if rng.below(3) == 0 { 70 << 10 } else { 0 });
             let program = |host| Program { host, life: 0, syncs: true, may_be_damaged: false, padding };

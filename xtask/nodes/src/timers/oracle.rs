@@ -89,7 +89,7 @@ impl Oracle {
     }
 
     pub(super) fn begin(seed: u64) {
-        ORACLE.set(Self::new(seed, seed % 5 > 0));
+        ORACLE.set(Self::new(seed, !seed.is_multiple_of(5)));
     }
 
     pub(super) fn with<T>(work: impl FnOnce(&mut Self) -> T) -> T {

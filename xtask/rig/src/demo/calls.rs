@@ -90,7 +90,7 @@ fn request(operation: &Operation) -> Fields {
         Kind::Get => ("Get", Fields::new()),
         Kind::Put(value) => ("Put", named([("value", text(value))])),
         Kind::CompareAndSet { expect, new } => {
-            let expect = expect.as_ref().map(text).unwrap_or_default();
+            let expect = expect.as_ref().map_or_default(text);
             ("CompareAndSet", named([("expect", expect), ("value", text(new))]))
         }
         Kind::Delete => ("Delete", Fields::new()),
@@ -110,7 +110,7 @@ fn answer(call: &Call) -> Fields {
     match &call.operation.result {
         Answer::Unknown | Answer::Done => {}
         Answer::Value(value) => {
-            fields.extend(named([("value", value.clone().map(Value::from).unwrap_or_default())]));
+            fields.extend(named([("value", value.clone().map_or_default(Value::from))]));
         }
         Answer::Swapped(swapped) => fields.extend(named([("swapped", (*swapped).into())])),
     }

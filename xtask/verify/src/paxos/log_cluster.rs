@@ -63,10 +63,10 @@ fn invariants<M: Machine + LogState + 'static>(coverage: &Coverage) -> Vec<Box<d
 
 /// Simulates a cluster. Every third one has fixed members, and four of five have to promise, but two are enough for a decision.
 fn simulate(seed: u64, coverage: &Coverage) -> Outcome {
-    if seed % 3 == 0 {
+    if seed.is_multiple_of(3) {
         let start = fixed_members(5, (4, 2), move |id, own_seed| {
             let config = crate::raft::config(seed, id, own_seed);
-            let lease_drift_ppm = config.check_quorum.then_some(100_000).filter(|_| seed % 2 == 0);
+            let lease_drift_ppm = config.check_quorum.then_some(100_000).filter(|_| seed.is_multiple_of(2));
             Config { lease_drift_ppm, ..config }
         });
         return run_seed(seed, &Options::new(5), start, &mut invariants(coverage));
@@ -118,7 +118,7 @@ impl Load<Fixed> for Elections {
     }
 
     fn command(&mut self, _node: NodeId, operation: u64) -> Option<<Fixed as Machine>::Command> {
-        Some(if operation % 2 == 0 { Command::Campaign } else { Command::Transfer(None) })
+        Some(if operation.is_multiple_of(2) { Command::Campaign } else { Command::Transfer(None) })
     }
 
     fn recovered(

@@ -22,7 +22,7 @@ impl Scripted for MultiPaxos<History> {
     }
 
     fn describe(state: &HardState) -> String {
-        let promised = state.as_bytes().try_into().map(u64::from_le_bytes).unwrap_or_default();
+        let promised = state.as_bytes().try_into().map_or_default(u64::from_le_bytes);
         format!("promise {:?}", Ballot::from(Term::new(promised)))
     }
 

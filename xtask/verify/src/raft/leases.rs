@@ -90,7 +90,7 @@ impl<M: Machine<Command = Command, News = News> + LogState> Machines<M, Conditio
         let speeds =
             [1_000_000; NODES].map(|one| if rng.chance_ppm(500_000) { one + DRIFT } else { one - DRIFT });
         let hosts = (0..NODES).map(|at| host(at, rng.next_u64(), SimDisk::default(), start));
-        let conditions = Conditions { speeds, is_cut: false, is_idle: seed % 3 == 0 };
+        let conditions = Conditions { speeds, is_cut: false, is_idle: seed.is_multiple_of(3) };
         let mut cluster = Self::of(hosts.collect::<Result<_, _>>()?, conditions);
         cluster.command(OLD, Command::Campaign)?;
         for _ in 0..rng.between(50, 400) {
@@ -110,7 +110,7 @@ impl<M: Machine<Command = Command, News = News> + LogState> Machines<M, Conditio
         cluster.time.pending.retain(|_, due| !is_lost(due));
         for passed in 0..600 {
             // The others are told, wrongly, that its process has ended.
-            if trouble == 3 && seed % 2 == 0 && passed == 10 {
+            if trouble == 3 && seed.is_multiple_of(2) && passed == 10 {
                 (1..NODES).try_for_each(|at| cluster.act(at, |host, now| host.peer_down(now, id(OLD))))?;
             }
             if passed == restart {
@@ -123,10 +123,10 @@ impl<M: Machine<Command = Command, News = News> + LogState> Machines<M, Conditio
             let challenger = 1 + usize::from(rng.chance_ppm(500_000));
             cluster.command(challenger, Command::Campaign)?;
             cluster.pass(rng)?;
-            if passed >= pause {
-                if let Some(stale) = cluster.read_from_old()? {
-                    return Ok(Some(stale));
-                }
+            if passed >= pause
+                && let Some(stale) = cluster.read_from_old()?
+            {
+                return Ok(Some(stale));
             }
         }
         Ok(None)

@@ -87,7 +87,7 @@ pub fn simulation_of<M: Manageable>(
 
 /// The settings of a node, and the members when it starts for the first time.
 pub(crate) fn settings(seed: u64) -> impl Fn(NodeId, u64) -> (Config, Result<History, String>) {
-    let (voters, all) = if seed % 4 == 0 { (1, 1) } else { (3, 5) };
+    let (voters, all) = if seed.is_multiple_of(4) { (1, 1) } else { (3, 5) };
     move |id, own_seed| (config(seed, id, own_seed), history_of(voters, all, id))
 }
 
@@ -125,7 +125,7 @@ pub fn config(seed: u64, id: NodeId, own_seed: u64) -> Config {
 }
 
 const fn has_lease(seed: u64) -> bool {
-    seed % 3 == 0
+    seed.is_multiple_of(3)
 }
 
 fn store(id: NodeId) -> StoreId {

@@ -21,7 +21,7 @@ pub const NODES: u64 = 3;
 /// The faults besides the copies.
 pub fn options(seed: u64) -> Options {
     let options = Options { clients: (4, 12), in_flight: 1 << 16, ..Options::new(NODES) };
-    if seed % 2 == 0 { options.with(Fault::Crash, Rate::Fixed(30_000)) } else { options }
+    if seed.is_multiple_of(2) { options.with(Fault::Crash, Rate::Fixed(30_000)) } else { options }
 }
 
 /// Lets the network repeat messages.

@@ -205,7 +205,7 @@ impl<P: Scripted> Cluster<P> {
         }
         let journal = self.journal.clone();
         disk.on_write = Some(Box::new(move |batch| journal.print(show::write::<P>(id, batch))));
-        let applied = snapshot.as_ref().map(Snapshot::applied).unwrap_or_default();
+        let applied = snapshot.as_ref().map_or_default(Snapshot::applied);
         let last = applied.last().map_or(LogIndex::ZERO, |last| last.index);
         let mut host = Box::new(Host::new(machine, disk, last));
         host.record_to(Box::new(self.journal.clone()));

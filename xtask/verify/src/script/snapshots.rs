@@ -42,7 +42,7 @@ impl<P: Scripted> Cluster<P> {
         let Some(process) = &mut node.process else { return Ok(()) };
         process.host.take_chunk_requests(&mut requests);
         process.host.take_received_chunks(&mut received);
-        let content = node.snapshot.as_ref().map(|snapshot| snapshot.content.clone()).unwrap_or_default();
+        let content = node.snapshot.as_ref().map_or_default(|snapshot| snapshot.content.clone());
         for request in requests {
             let frame = encode_chunk(&request.message, content.clone(), usize::MAX, &mut Writer::default());
             self.send(id, request.to.get(), frame.join());

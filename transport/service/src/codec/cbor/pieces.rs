@@ -138,7 +138,7 @@ fn send_and_check(
     };
     let (has_passed, encoded) = beside_large_stack(check, encode)
         .map_err(|error| CodecError::new(format_args!("can't start a thread: {error}")))?;
-    encoded.map(|(sent, is_complete)| Some(sent).filter(|_| !(has_passed && is_complete)))
+    encoded.map(|(sent, is_complete)| (!(has_passed && is_complete)).then_some(sent))
 }
 
 /// Judges as a restore would: a single doubt makes it compare the whole state with its bytes.

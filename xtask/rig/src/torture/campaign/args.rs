@@ -92,7 +92,7 @@ impl Args {
 
     pub(super) fn setup(&self) -> Option<Setup> {
         self.operator.then_some(Setup {
-            has_tls: self.seed / 2 % 2 == 0,
+            has_tls: (self.seed / 2).is_multiple_of(2),
             has_full_disks: self.seed / 4 % 2 == 1,
             has_learner: self.seed % 3 == 1,
             has_autopilot: self.seed % 3 == 2,
@@ -100,7 +100,11 @@ impl Args {
     }
 
     pub(super) fn engine(&self) -> Engine {
-        self.engine.unwrap_or(if self.operator && self.seed % 2 == 0 { Engine::Paxos } else { Engine::Raft })
+        self.engine.unwrap_or(if self.operator && self.seed.is_multiple_of(2) {
+            Engine::Paxos
+        } else {
+            Engine::Raft
+        })
     }
 
     pub(super) fn groups(&self) -> Option<u8> {
@@ -136,7 +140,7 @@ impl Args {
 
     /// Of the directory for its files.
     pub(super) fn name(&self) -> String {
-        let plant = self.plant.map(|it| format!("-{}", name(&it))).unwrap_or_default();
+        let plant = self.plant.map_or_default(|it| format!("-{}", name(&it)));
         let mode = match (self.operator, self.groups) {
             (true, _) => "-operator",
             (false, Some(_)) => "-groups",

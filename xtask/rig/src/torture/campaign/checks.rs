@@ -97,7 +97,7 @@ fn locks(journal: &Journal) -> Check {
 fn watches(journal: &Journal) -> Check {
     let mut problems = Vec::new();
     for (group, log) in &journal.logs {
-        let prefix = group.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
+        let prefix = group.as_ref().map_or_default(|name| format!("{name}: "));
         problems.extend(disorder(log).iter().map(|problem| format!("{prefix}{problem}")));
     }
     let seen = || journal.logs.values().flat_map(|log| &log.watches).flatten();

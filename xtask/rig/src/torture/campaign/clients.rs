@@ -51,7 +51,7 @@ impl Worker {
         rng: Rng,
     ) -> Self {
         // Half of them outlast a failover. The others give up early, which leaves outcomes unknown.
-        let timeout = Duration::from_millis(if id % 2 == 0 { 5000 } else { 600 });
+        let timeout = Duration::from_millis(if id.is_multiple_of(2) { 5000 } else { 600 });
         let backend = match engine {
             Engine::Registers => Backend::Registers(remote.registers()),
             Engine::Raft | Engine::Paxos => Backend::Log(remote.client().with_timeout(timeout)),

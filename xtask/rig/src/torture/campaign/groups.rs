@@ -152,7 +152,7 @@ impl Churn<'_> {
 
 /// The protocols take turns.
 fn spec(number: usize) -> GroupSpec {
-    GroupSpec::new(KIND).protocol(if number % 2 == 0 { Protocol::Raft } else { Protocol::Paxos })
+    GroupSpec::new(KIND).protocol(if number.is_multiple_of(2) { Protocol::Raft } else { Protocol::Paxos })
 }
 
 fn ensure_replicated(formation: &Formation) -> Result<()> {

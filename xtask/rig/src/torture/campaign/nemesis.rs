@@ -59,7 +59,7 @@ impl Nemesis<'_> {
         self.wait(Duration::from_millis(rng.between(0, 1000)))?;
         if let Some(second) = second {
             // A process has one fault at a time.
-            let other = choose(formation, Some(victim).filter(|_| !second.is_of_network()), rng)?;
+            let other = choose(formation, (!second.is_of_network()).then_some(victim), rng)?;
             begun.push(self.inject(formation, second, other, rng)?);
         }
         self.wait(Duration::from_millis(rng.between(1000, 3500)))?;

@@ -37,7 +37,7 @@ pub(super) fn forgetful_firewall(scene: &mut Scene<'_>) -> Result<Injected> {
     if count_warnings(scene.cluster)? == warnings {
         scene.cluster.problems.push("no node has warned of the forgotten connections".to_owned());
     }
-    let election = killed.map(|host| format!(", and {host} (leader) is killed")).unwrap_or_default();
+    let election = killed.map_or_default(|host| format!(", and {host} (leader) is killed"));
     Ok(Injected::new(
         format!("{} connections{election}: {outcome}", firewall.connections()),
         move |cluster| {

@@ -32,7 +32,7 @@ pub(crate) struct Simulation<'a> {
 impl Simulation<'_> {
     /// The command that repeats the run, with an option that says where to save it.
     pub(crate) fn command(&self, option: &str) -> String {
-        let plant = self.plant.map(|name| format!(" --plant {name}")).unwrap_or_default();
+        let plant = self.plant.map_or_default(|name| format!(" --plant {name}"));
         format!(
             "cargo xtask sim raft --seed {} --nodes {}{plant} {option}",
             self.seed,
@@ -42,7 +42,7 @@ impl Simulation<'_> {
 
     /// The name of its page.
     fn name(&self) -> String {
-        let plant = self.plant.map(|name| format!("-{name}")).unwrap_or_default();
+        let plant = self.plant.map_or_default(|name| format!("-{name}"));
         format!("raft-{}-nodes-seed-{}{plant}", nodes_option(self.nodes), self.seed)
     }
 

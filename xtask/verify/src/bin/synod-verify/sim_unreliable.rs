@@ -37,7 +37,7 @@ pub(super) fn run(protocol: &str, seeds: Range<u64>, plant: Option<&str>) -> Res
         })?;
         print!("{scenario:?}: {} of {} seeds fail\n{times}", failures.len(), seeds.end - seeds.start);
         if let Some((seed, violation)) = failures.iter().min() {
-            let plant = plant.map(|name| format!(" --plant {name}")).unwrap_or_default();
+            let plant = plant.map_or_default(|name| format!(" --plant {name}"));
             println!(
                 "{violation}. To repeat it: cargo xtask sim {protocol} --unreliable --seed {seed}{plant}"
             );

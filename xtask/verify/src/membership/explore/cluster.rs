@@ -293,21 +293,22 @@ impl Cluster {
                 steps.push((Action::Send(at, length), self.send(state, at, length)));
             }
         }
-        if let Some(change) = self.changes.get(state.changes).cloned() {
-            if let Ok(next) = self.change(state, &change, self.up, self.up) {
-                let next = State { changes: state.changes + 1, ..next };
-                self.made_all |= next.changes == self.changes.len();
-                steps.push((Action::Change, next));
-            }
+        if let Some(change) = self.changes.get(state.changes).cloned()
+            && let Ok(next) = self.change(state, &change, self.up, self.up)
+        {
+            let next = State { changes: state.changes + 1, ..next };
+            self.made_all |= next.changes == self.changes.len();
+            steps.push((Action::Change, next));
         }
         let leader = self.node(state, state.leader);
         // Without requests, the leader only does what it should do by itself.
         let leaves = !self.changes.is_empty()
             || leader.history.clone().committed(LogIndex::new(leader.committed as u64)).is_some();
-        if leaves && leader.terms.len() < LONGEST_LOG {
-            if let Ok(next) = self.change(state, &Change::LeaveJoint, self.up, self.up) {
-                steps.push((Action::Change, next));
-            }
+        if leaves
+            && leader.terms.len() < LONGEST_LOG
+            && let Ok(next) = self.change(state, &Change::LeaveJoint, self.up, self.up)
+        {
+            steps.push((Action::Change, next));
         }
         steps
     }

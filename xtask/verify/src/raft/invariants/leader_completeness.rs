@@ -24,10 +24,10 @@ impl LeaderCompleteness {
     ) -> Result<(), String> {
         let known = LogIndex::new(self.committed.len() as u64);
         let last = self.committed.get(as_offset(commit.min(known)).wrapping_sub(1));
-        if let Some(last) = last {
-            if term_at(last.index) != Some(last.term) {
-                return Err(format!("{node:?} commits a different entry than {last:?}"));
-            }
+        if let Some(last) = last
+            && term_at(last.index) != Some(last.term)
+        {
+            return Err(format!("{node:?} commits a different entry than {last:?}"));
         }
         let mut index = known.next();
         while index <= commit {

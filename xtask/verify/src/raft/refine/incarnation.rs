@@ -147,7 +147,7 @@ impl Incarnation {
 
     /// Returns the image after a write.
     fn written(&self, line: &Line) -> Result<Image, RunError> {
-        let mut image = self.images.back().map(|(_, image)| image.clone()).unwrap_or_default();
+        let mut image = self.images.back().map_or_default(|(_, image)| image.clone());
         if let Some(from) = line.get("truncate_from").and_then(Seen::as_number) {
             image.log = image.log.front(from.saturating_sub(1));
         }

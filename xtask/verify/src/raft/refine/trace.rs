@@ -137,10 +137,10 @@ impl<'m> Run<'m> {
         let Moved { states: [first, middle, second], sent: out, everything, durable } =
             moved(server, input, effects, (end, after))?;
         let sent: Vec<Message> = out.opened.iter().cloned().chain(out.at_once).collect();
-        if let Some(message) = &received {
-            if self.sent.as_ref().is_some_and(|sent| !sent.contains(message)) {
-                return Err(unfit(input, "nobody has sent this message"));
-            }
+        if let Some(message) = &received
+            && self.sent.as_ref().is_some_and(|sent| !sent.contains(message))
+        {
+            return Err(unfit(input, "nobody has sent this message"));
         }
         let is_counted =
             |message: &Message| message.is_specified() && electorate.servers.contains(&message.from);
@@ -270,7 +270,7 @@ pub fn simulated(module: &Module, seed: u64, nodes: u64, plant: Option<Fault>) -
 /// # Errors
 /// When the trace or the specification cannot be read.
 pub fn rejected(module: &Module, fault: Fault, seed: u64) -> Result<Option<String>, TraceError> {
-    match simulated(module, seed, if seed % 2 == 0 { 3 } else { 5 }, Some(fault)) {
+    match simulated(module, seed, if seed.is_multiple_of(2) { 3 } else { 5 }, Some(fault)) {
         Ok(_) => Ok(None),
         Err(TraceError::Run(error)) if !matches!(error, RunError::Spec(_)) => Ok(Some(error.to_string())),
         Err(error) => Err(error),
