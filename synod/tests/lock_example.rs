@@ -19,7 +19,9 @@ const GRACE: Duration = Duration::from_secs(2);
 
 /// `cargo test` builds examples, except if it's given a single target.
 static EXAMPLE: LazyLock<PathBuf> = LazyLock::new(|| {
-    let folder = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned();
+    // How deep a test lies in the folder of its profile depends on the version of Cargo.
+    let test = std::env::current_exe().unwrap();
+    let folder = test.ancestors().find(|it| it.join("examples").is_dir()).unwrap();
     let path = folder.join("examples/lock");
     if !path.exists() {
         let profile = folder.file_name().unwrap().to_str().unwrap().replace("debug", "dev");
