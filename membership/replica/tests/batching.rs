@@ -151,6 +151,7 @@ fn a_leader_without_a_successor_waits_until_a_learner_has_fetched_its_long_repli
     });
 }
 
+#[synod_slow::slow]
 #[test]
 fn callers_of_a_fast_service_share_one_transaction_unless_the_link_is_long() {
     for (one_way_ms, callers_per_batch) in [(0, 19..=20), (20, 9..=10)] {

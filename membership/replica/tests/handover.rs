@@ -37,10 +37,10 @@ in_virtual_time! {
     #[synod_slow::slow] a_learner_is_promoted_under_load,
     #[synod_slow::slow] the_only_voter_promotes_a_distant_learner_under_load,
     #[synod_slow::slow] a_learner_that_falls_behind_is_not_promoted,
-    a_ready_follower_takes_over_instead_of_one_that_replays_its_log,
+    #[synod_slow::slow] a_ready_follower_takes_over_instead_of_one_that_replays_its_log,
     #[synod_slow::slow] a_leader_with_a_slow_disk_hands_over_to_a_healthy_voter_and_answers_its_writes,
     a_killed_leader_is_replaced_well_before_the_election_timeout,
-    a_leader_that_only_one_follower_cannot_reach_stays,
+    #[synod_slow::slow] a_leader_that_only_one_follower_cannot_reach_stays,
     a_leader_whose_stop_is_cancelled_takes_writes_again,
     a_removal_beside_a_dead_voter_is_refused_at_once_but_waits_for_one_that_restarts,
 }

@@ -206,6 +206,7 @@ fn one_transfer_is_enough_under_load_on_a_slow_link() {
     }
 }
 
+#[synod_slow::slow]
 #[test]
 fn a_snapshot_for_a_peer_that_has_died_is_removed() {
     run(0, false, async |world| {

@@ -357,6 +357,7 @@ fn a_hanging_leader_is_removed_in_one_call() {
 }
 
 /// <https://github.com/lni/dragonboat/issues/373>
+#[synod_slow::slow]
 #[test]
 fn a_new_node_restarts_at_any_moment_of_its_join() {
     with_both_protocols(false, async |world| {

@@ -132,6 +132,7 @@ suites! {
     raft_wal_tcp: Raft, Wal, None;
     #[synod_slow::slow]
     raft_wal_in_memory: Raft, Wal, Some(MemoryNetwork::new());
+    #[synod_slow::slow]
     raft_redb_tcp: Raft, Redb, None;
     #[synod_slow::slow]
     raft_redb_in_memory: Raft, Redb, Some(MemoryNetwork::new());
