@@ -10,6 +10,7 @@ pub(crate) mod listener;
 mod listing;
 mod methods;
 mod payload;
+mod preface;
 pub(crate) mod probes;
 pub(crate) mod routes;
 mod scrape;

@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::support::{Connection, Members};
 
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Types of frames, from section 6 of RFC 9113.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -50,9 +51,7 @@ async fn exchange(etcd: &Connection, frames: &[u8], stream: u32) -> Vec<i64> {
     let window = (1u32 << 30).to_be_bytes();
     let windows =
         [frame(SETTINGS, 0, 0, &[&[0, 4][..], &window].concat()), frame(WINDOW_UPDATE, 0, 0, &window)];
-    ours.write_all(&[b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &*windows.concat(), frames].concat())
-        .await
-        .unwrap();
+    ours.write_all(&[PREFACE, &*windows.concat(), frames].concat()).await.unwrap();
     tokio::spawn(async move { server.serve_connection(theirs, Role::Client).await });
     let mut body = Vec::new();
     loop {
@@ -157,5 +156,36 @@ async fn any_authority_is_accepted() {
     {
         let frames = [with_authority(1, field), with_authority(3, &[0x80 | 62])].concat();
         assert_eq!(exchange(members.at(0), &frames, 3).await, [60]);
+    }
+}
+
+/// Sends each part once the server has read the one before, and returns the start of the response.
+async fn greet(etcd: &Connection, parts: [&[u8]; 2]) -> [u8; 12] {
+    let ((mut ours, theirs), server) = (tokio::io::duplex(1 << 10), Arc::clone(&etcd.server));
+    tokio::spawn(async move { server.serve_connection(theirs, Role::Client).await });
+    for part in parts {
+        ours.write_all(part).await.unwrap();
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+    }
+    let mut response = [0; 12];
+    ours.read_exact(&mut response).await.unwrap();
+    response
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_version_of_http_is_recognised_however_the_first_bytes_are_split() {
+    let members = Members::one().await;
+    for at in 1..PREFACE.len() {
+        let [_, _, _, kind, ..] = greet(members.at(0), PREFACE.split_at(at).into()).await;
+        assert_eq!(kind, SETTINGS, "split at {at}");
+    }
+    // This request begins like the preface, and is shorter.
+    let request = b"PUT /x HTTP/1.1\r\n\r\n";
+    for at in 1..request.len() {
+        assert_eq!(
+            &greet(members.at(0), request.split_at(at).into()).await,
+            b"HTTP/1.1 405",
+            "split at {at}"
+        );
     }
 }

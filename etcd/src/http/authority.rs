@@ -4,7 +4,8 @@
 //! requests. We never read the value, so this replaces it in place by a valid one. That needs only the framing of HPACK (RFC 7541), and not its
 //! table. The new value never decodes to more bytes than a real one, so `h2` evicts no entry earlier than the client does.
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+use super::preface::PREFACE;
+
 const NAME: &[u8] = b":authority";
 /// The index of that name in HPACK's static table.
 const NAME_INDEX: u8 = 1;

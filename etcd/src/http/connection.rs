@@ -19,6 +19,7 @@ use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 use tokio::task::{unconstrained, yield_now};
 
 use super::authority::Filter;
+use super::preface::FirstBytes;
 
 /// The size of the write buffer. A full buffer is written at once, with the same backpressure as the socket.
 const BUFFER_BYTES: usize = 32 << 10;
@@ -34,6 +35,7 @@ struct Shared {
     owes_flush: bool,
     /// What counts against `TURN_BYTES` in the current poll.
     turn_bytes: usize,
+    first_bytes: FirstBytes,
     filter: Filter,
     received: Counter,
     sent: Counter,
@@ -53,6 +55,7 @@ pub(super) async fn drive<C: Future<Output = io::Result<()>>>(
         stream,
         owes_flush: false,
         turn_bytes: 0,
+        first_bytes: FirstBytes::default(),
         filter: Filter::default(),
         received: counter!("etcd_network_client_grpc_received_bytes_total"),
         sent: counter!("etcd_network_client_grpc_sent_bytes_total"),
@@ -109,8 +112,8 @@ impl Socket {
 
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let (mut shared, before) = (self.lock(), buf.filled().len());
-        ready!(Pin::new(&mut shared.stream).poll_read(cx, buf))?;
+        let (shared, before) = (&mut *self.lock(), buf.filled().len());
+        ready!(shared.first_bytes.poll_read(Pin::new(&mut shared.stream), cx, buf))?;
         let new = buf.filled_mut().get_mut(before..).unwrap_or_default();
         shared.received.increment(new.len() as u64);
         shared.filter.rewrite(new);
