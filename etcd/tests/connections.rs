@@ -159,14 +159,11 @@ async fn any_authority_is_accepted() {
     }
 }
 
-/// Sends each part once the server has read the one before, and returns the start of the response.
-async fn greet(etcd: &Connection, parts: [&[u8]; 2]) -> [u8; 12] {
-    let ((mut ours, theirs), server) = (tokio::io::duplex(1 << 10), Arc::clone(&etcd.server));
+/// Sends a request in pieces of this size, and returns the start of the response.
+async fn greet(etcd: &Connection, request: &[u8], size: usize) -> [u8; 12] {
+    let ((mut ours, theirs), server) = (tokio::io::duplex(size), Arc::clone(&etcd.server));
     tokio::spawn(async move { server.serve_connection(theirs, Role::Client).await });
-    for part in parts {
-        ours.write_all(part).await.unwrap();
-        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
-    }
+    ours.write_all(request).await.unwrap();
     let mut response = [0; 12];
     ours.read_exact(&mut response).await.unwrap();
     response
@@ -175,17 +172,11 @@ async fn greet(etcd: &Connection, parts: [&[u8]; 2]) -> [u8; 12] {
 #[tokio::test(start_paused = true)]
 async fn the_version_of_http_is_recognised_however_the_first_bytes_are_split() {
     let members = Members::one().await;
-    for at in 1..PREFACE.len() {
-        let [_, _, _, kind, ..] = greet(members.at(0), PREFACE.split_at(at).into()).await;
-        assert_eq!(kind, SETTINGS, "split at {at}");
-    }
-    // This request begins like the preface, and is shorter.
-    let request = b"PUT /x HTTP/1.1\r\n\r\n";
-    for at in 1..request.len() {
-        assert_eq!(
-            &greet(members.at(0), request.split_at(at).into()).await,
-            b"HTTP/1.1 405",
-            "split at {at}"
-        );
+    for size in 1..=PREFACE.len() {
+        let [_, _, _, kind, ..] = greet(members.at(0), PREFACE, size).await;
+        assert_eq!(kind, SETTINGS, "pieces of {size}");
+        // This request begins like the preface, and is shorter.
+        let response = greet(members.at(0), b"PUT /x HTTP/1.1\r\n\r\n", size).await;
+        assert_eq!(&response, b"HTTP/1.1 405", "pieces of {size}");
     }
 }
