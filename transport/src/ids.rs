@@ -68,36 +68,30 @@ macro_rules! number {
     };
 }
 
-number!(
+number! {
     /// A member of a cluster. Ids are never reused.
-    NodeId,
-    "n"
-);
-number!(
+    NodeId, "n"
+}
+number! {
     /// Counts the starts of a node, so that peers can tell a restart from a reconnect.
-    Incarnation,
-    "incarnation"
-);
-number!(
+    Incarnation, "incarnation"
+}
+number! {
     /// A period with at most one leader: a term in Raft, a ballot's round in Paxos.
-    Term,
-    "t"
-);
-number!(
+    Term, "t"
+}
+number! {
     /// An index in a replicated log. The first entry has index 1; 0 means "before the first entry".
-    LogIndex,
-    "i"
-);
-number!(
+    LogIndex, "i"
+}
+number! {
     /// Numbers the atomic writes of a machine: 1, 2, 3, … It starts again at 1 whenever the store is opened.
-    WriteId,
-    "w"
-);
-number!(
+    WriteId, "w"
+}
+number! {
     /// Identifies a request. The caller chooses it, and the [`Event`](crate::machine::Event) with the answer contains it.
-    Tag,
-    "tag"
-);
+    Tag, "tag"
+}
 
 impl LogIndex {
     /// The index `count` entries later.
