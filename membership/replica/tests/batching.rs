@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use synod_replica::{CallError, Start};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::common::disk::{Journal, number};
 use crate::common::load::{Load, pass};
+use crate::common::node::Node;
 use crate::common::{ABC, Address, World, others, with_both_protocols};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
@@ -38,6 +40,31 @@ fn a_response_does_not_wait_for_a_slow_disk() {
         world.write(leader, 20).await;
         assert_eq!(world.network().longest.1, 4 * MILLISECOND);
         world.verify(&ABC).await;
+    });
+}
+
+/// hyper reads each request into a buffer of at least 8 KiB, however short the request is.
+#[test]
+fn no_log_keeps_the_buffer_of_a_request() {
+    with_both_protocols(false, async |world| {
+        let [_, follower, _] = start(world, false).await;
+        world.node(follower).propose(vec![0; 1000]).await.unwrap();
+        let requests = take_requests(world);
+        pass(1000).await;
+        let with_command = Vec::from_iter(requests.iter().filter(|it| it.len() > 1000));
+        assert_eq!(Vec::from_iter(with_command.iter().map(|it| it.is_unique())), [true; 3]);
+    });
+}
+
+#[synod_slow::slow]
+#[test]
+fn no_log_keeps_the_buffer_of_a_caller() {
+    with_both_protocols(false, async |world| {
+        let [leader, ..] = start(world, false).await;
+        let Node::Tokio(node) = world.node(leader) else { unreachable!() };
+        let buffer = Bytes::from(vec![0; 8192]);
+        node.propose(buffer.slice(..1000)).await.unwrap();
+        assert!(buffer.is_unique());
     });
 }
 
@@ -199,7 +226,7 @@ fn tune(options: &mut synod_replica::Options, is_fast: bool) {
     (options.snapshot_after_commands, options.fast_service) = (u64::MAX, is_fast);
 }
 
-fn take_requests(world: &World) -> Vec<bytes::Bytes> {
+fn take_requests(world: &World) -> Vec<Bytes> {
     world.network().tap.replace(Vec::new()).unwrap()
 }
 

@@ -25,7 +25,10 @@ impl Node {
                 format!("a command of {} bytes is over the limit of {MAX_COMMAND_BYTES}", command.len());
             return Err(CallError::Refused(why));
         }
-        self.call(Call::Propose(command)).await
+        // The log keeps the command in memory, and a slice of the body of a request would keep the server's whole buffer.
+        let call = Call::Propose(Bytes::copy_from_slice(&command));
+        drop(command);
+        self.call(call).await
     }
 
     pub(crate) async fn add(self: &Arc<Self>, address: String) -> Result<NodeId, CallError> {

@@ -23,7 +23,7 @@ pub fn reencode(data: &[u8]) -> Option<Bytes> {
         return Some([&[kind], &*encode_outcomes(&outcomes)].concat().into());
     }
     let message = seal(kind, |out| out.raw(fields));
-    let request = Request::decode(message.clone()).map(|it| it.encode());
+    let request = Request::decode(&message).map(|it| it.encode());
     let sealed = request.or_else(|_| Response::decode(message).map(|it| it.encode())).ok()?;
     Some(sealed.slice(4..sealed.len() - 4))
 }

@@ -151,12 +151,13 @@ impl Request {
         }
     }
 
-    pub(super) fn decode(bytes: Bytes) -> Result<Self, WireError> {
+    /// Copies the request. Its entries stay in the log's memory, and a server may have read it into a far larger buffer.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         if bytes.len() > 2 * MAX_FRAME_BYTES {
             let (value, limit) = (bytes.len() as u64, 2 * MAX_FRAME_BYTES as u64);
             return Err(WireError::OverLimit { field: "the length", value, limit });
         }
-        let from = &mut unseal(bytes)?;
+        let from = &mut unseal(Bytes::copy_from_slice(bytes))?;
         Ok(match from.u8()? {
             0 => Self::Probe,
             1 => Self::Invite(Invitation {

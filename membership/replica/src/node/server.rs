@@ -26,7 +26,7 @@ impl Node {
         let unreadable =
             |error| CallError::Unavailable(format!("the request is not from a replica: {error}"));
         let (own, mut sender, mut replies) = (self.identity(), None, Vec::new());
-        match Request::decode(request).map_err(unreadable)? {
+        match Request::decode(&request).map_err(unreadable)? {
             Request::Probe => {}
             Request::Invite(invitation) => self.accept(invitation).await,
             Request::Frames { to, .. } | Request::Call { to, .. } if to != own => self.note_mistake(to),
