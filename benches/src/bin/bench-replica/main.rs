@@ -88,7 +88,7 @@ fn measure(args: &Args, tables: &[(Case, Vec<System>)]) -> Result<()> {
     let (directory, mut clusters) = (data_directory(&args.data)?, Vec::new());
     let keys = if args.effort.quick { args.keys.min(10_000) } else { args.keys };
     // On loopback, both systems spend most of their time in the same parts, so it takes more rounds to tell them apart.
-    let (rounds, second) = (if round_trip.is_zero() { 7 } else { 3 }, Duration::from_secs(1));
+    let (rounds, second) = (if round_trip.is_zero() { 5 } else { 3 }, Duration::from_secs(1));
     let (rounds, time) = args.effort.choose((1, second / 5), (rounds, second), (15, 3 * second));
     for &system in System::value_variants() {
         if tables.iter().any(|(_, systems)| systems.contains(&system)) {
@@ -98,6 +98,8 @@ fn measure(args: &Args, tables: &[(Case, Vec<System>)]) -> Result<()> {
     }
     for (case, systems) in tables {
         let table = Row::table(&case.name()).with("callers", case.callers).with("RTT", case.round_trip_ms);
+        // A follower may lag, and a snapshot may end, after a round of puts. In a short round, that uncounted work is a large share.
+        let time = if case.operation == Operation::Put { 3 * time } else { time };
         let (load, mut figures) =
             (Load { operation: case.operation, callers: case.callers, keys, time }, Vec::new());
         for _ in 0..rounds {
