@@ -50,7 +50,7 @@ fn no_log_keeps_the_buffer_of_a_request() {
         let [_, follower, _] = start(world, false).await;
         world.node(follower).propose(vec![0; 1000]).await.unwrap();
         let requests = take_requests(world);
-        pass(1000).await;
+        world.verify(&ABC).await;
         let with_command = Vec::from_iter(requests.iter().filter(|it| it.len() > 1000));
         assert_eq!(Vec::from_iter(with_command.iter().map(|it| it.is_unique())), [true; 3]);
     });
