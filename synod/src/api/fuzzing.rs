@@ -72,6 +72,7 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
         Request::ResetTime,
         Request::Yield(vec!["db-1:7000".to_owned()]),
         Request::Checkup { committed: 9 },
+        Request::Poll { groups: [0, 7].into(), checkup: Some(9) },
         Request::Replica(ReplicaRequest::Checksum { index: 9 }),
         Request::CanStop { nodes: vec![2] },
         Request::Catalog(Box::new(CatalogRequest::Restore(write))),

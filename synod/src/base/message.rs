@@ -7,7 +7,7 @@ pub(crate) mod health;
 pub(crate) mod program;
 pub(crate) mod takeover;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -130,6 +130,8 @@ pub(crate) enum Request {
     Takeover,
     /// Confirm that this takeover has replaced a current member. With `is_final`, stop for it.
     Judge { takeover: Box<Takeover>, is_final: bool },
+    /// Like `Describe`, or like `Checkup` with this entry. The answer also says how far the replicas of these groups have applied their logs.
+    Poll { groups: BTreeSet<u64>, checkup: Option<u64> },
     /// A request for the group with this id. It isn't serialized, because the frame carries the id, so it must stay the last variant.
     #[serde(skip)]
     InGroup(u64, Box<Request>),

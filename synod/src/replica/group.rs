@@ -244,11 +244,7 @@ impl DefaultReplica {
         self.changes.stand_ins(members, id).into_iter().find(|it| members.votes(*it))
     }
 
-    fn describe(&self, caller: u64, name: Option<String>, mut health: NodeHealth) -> Response {
-        // The periodic probes name their caller, and needn't look at every replica.
-        if caller == 0 {
-            health.replaying = self.changes.health.replaying();
-        }
+    fn describe(&self, caller: u64, name: Option<String>, health: NodeHealth) -> Response {
         let names = &self.changes.names;
         names.learn(caller, [(caller, name)].into(), &self.members());
         self.versions.met(&self.members(), caller);
@@ -380,6 +376,9 @@ impl Rpc for DefaultReplica {
             Request::Describe { store, name, .. } => self.describe(store, name, self.changes.health.get()),
             Request::Checkup { committed } => {
                 self.describe(0, None, Box::pin(self.changes.health.check_up(committed)).await)
+            }
+            Request::Poll { groups, checkup } => {
+                self.describe(0, None, Box::pin(self.changes.health.report(&groups, checkup)).await)
             }
             Request::Beacon(beacon) => self.answer_beacon(&beacon),
             Request::Takeover => Response::postcard(&self.takeover()),

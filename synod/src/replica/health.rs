@@ -8,9 +8,9 @@
 
 pub(crate) mod reports;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use synod_node::Status;
@@ -25,14 +25,16 @@ use crate::storage::meter::MeteredLog;
 /// A sync is overdue after this many election timeouts, but never sooner than that time.
 const OVERDUE: (u32, Duration) = (3, Duration::from_secs(2));
 
-/// Returns the group and the status of some replicas.
-pub(super) type Statuses = Arc<dyn Fn() -> Vec<(u64, Status)> + Send + Sync>;
+/// Returns the status of each replica that a group has on this node.
+type Statuses = Box<dyn Fn(u64) -> Vec<Status> + Send + Sync>;
 
 pub(crate) struct LocalHealth {
     pub(super) overdue_after: Duration,
     /// The default group's.
     status: watch::Receiver<Status>,
     view: watch::Receiver<View>,
+    /// For the other groups, once the node hosts them.
+    statuses: OnceLock<Statuses>,
     facts: Mutex<Facts>,
     /// Whether a sync was overdue at the last look. This copy lets a read skip the mutex.
     is_hanging: AtomicBool,
@@ -46,7 +48,6 @@ pub(crate) struct LocalHealth {
 struct Facts {
     reported: NodeHealth,
     logs: Vec<Arc<MeteredLog>>,
-    replicas: Vec<Statuses>,
     /// Since when a checkup has been waiting.
     checking: Option<Instant>,
     tls_flaw: Option<String>,
@@ -58,9 +59,9 @@ impl LocalHealth {
         view: watch::Receiver<View>,
         election_timeout: Duration,
     ) -> Self {
-        let (facts, is_hanging, asked, done) = Default::default();
+        let (statuses, facts, is_hanging, asked, done) = Default::default();
         let overdue_after = election_timeout.saturating_mul(OVERDUE.0).max(OVERDUE.1);
-        Self { overdue_after, status, view, facts, is_hanging, asked, done }
+        Self { overdue_after, status, view, statuses, facts, is_hanging, asked, done }
     }
 
     pub(crate) fn get(&self) -> NodeHealth {
@@ -77,16 +78,28 @@ impl LocalHealth {
         health
     }
 
-    /// See [`NodeHealth::replaying`]. This looks at every replica. One without a leader can't know what it lacks.
-    pub(super) fn replaying(&self) -> BTreeMap<u64, u64> {
-        let sets = self.lock().replicas.clone();
-        let replicas = sets.iter().flat_map(|statuses| statuses());
-        let behind = replicas.filter(|(_, it)| it.applied_index < it.commit_index || it.leader.is_none());
-        behind.map(|(group, it)| (group, it.applied_index.get())).collect()
+    /// The health, after a checkup if there is an entry for one, with [`NodeHealth::replaying`] for these groups.
+    pub(super) async fn report(&self, groups: &BTreeSet<u64>, checkup: Option<u64>) -> NodeHealth {
+        let health = match checkup {
+            Some(committed) => self.check_up(committed).await,
+            None => self.get(),
+        };
+        let replaying = groups.iter().filter_map(|group| Some((*group, self.replaying(*group)?)));
+        NodeHealth { replaying: replaying.collect(), ..health }
     }
 
-    pub(super) fn watch_replicas(&self, statuses: Statuses) {
-        self.lock().replicas.push(statuses);
+    /// The last entry that a group's replica has applied, if it may have more to apply. One without a leader can't know what it lacks.
+    fn replaying(&self, group: u64) -> Option<u64> {
+        let statuses = match group {
+            DEFAULT_GROUP => vec![self.status.borrow().clone()],
+            _ => self.statuses.get()?(group),
+        };
+        let behind = statuses.iter().rfind(|it| it.applied_index < it.commit_index || it.leader.is_none())?;
+        Some(behind.applied_index.get())
+    }
+
+    pub(crate) fn watch_groups(&self, statuses: impl Fn(u64) -> Vec<Status> + Send + Sync + 'static) {
+        self.statuses.get_or_init(|| Box::new(statuses));
     }
 
     /// Like [`get`](Self::get), but the node must show durable progress, because an idle disk may have been hanging for hours.
@@ -155,3 +168,6 @@ impl LocalHealth {
         self.facts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+#[cfg(test)]
+mod tests;

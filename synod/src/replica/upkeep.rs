@@ -101,11 +101,6 @@ impl DiskUpkeep {
     pub(crate) fn protect(self: &Arc<Self>, lifecycle: &Lifecycle, set: ReplicaSet) {
         let set = Arc::new(set);
         self.protected().push(Arc::downgrade(&set));
-        let watched = Arc::downgrade(&set);
-        self.group.changes.health.watch_replicas(Arc::new(move || {
-            let replicas = watched.upgrade().into_iter().flat_map(|set| (set.replicas)());
-            replicas.map(|it| (it.stored.group, it.handle.status())).collect()
-        }));
         // A scrub step uses the stores, so the node must wait for it before releasing the data directory.
         lifecycle.spawn_graceful(damage::scrub(
             Arc::clone(self),

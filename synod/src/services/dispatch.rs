@@ -255,8 +255,9 @@ pub(crate) async fn count_failures(services: Arc<Services>) {
             .increment(services.feed.take_refused_timers());
         metrics::gauge!(DIVERGED, labels(services.group.identity))
             .set(f64::from(services.feed.condition().digests().diverged().is_some()));
-        metrics::gauge!(SNAPSHOTS_FAILING, labels(services.group.identity))
-            .set(services.details().failing_snapshots as f64);
+        let in_groups = services.groups.iter().flat_map(GroupServer::snapshot_failures).count();
+        let failing = in_groups + services.group.details().failing_snapshots;
+        metrics::gauge!(SNAPSHOTS_FAILING, labels(services.group.identity)).set(failing as f64);
         sleep(COUNT_INTERVAL).await;
     }
 }

@@ -78,6 +78,7 @@ fn required_role(request: &Request) -> Role {
         | Request::Takeover
         | Request::Judge { .. }
         | Request::Checkup { .. }
+        | Request::Poll { .. }
         | Request::Replica(_)
         | Request::Inventory { .. }
         | Request::Examine { .. } => Role::Peer,

@@ -77,7 +77,7 @@ pub(crate) struct NodeHealth {
     /// The groups whose replica has given up the leadership because of a slow disk, which hasn't recovered.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) slow: BTreeSet<u64>,
-    /// The last applied entry of each replica that may have more to apply. Only the answer to a poll has these.
+    /// The last applied entry of each replica that may have more to apply. Only the answer to a `Poll` has these, and only for the groups that it names.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) replaying: BTreeMap<u64, u64>,
 }

@@ -61,6 +61,7 @@ pub(super) async fn exchange(
             | Request::Replica(_)
             | Request::ResetTime
             | Request::Checkup { .. }
+            | Request::Poll { .. }
             | Request::InGroup(..)
     ) {
         return (Response::Unsupported(format!("{address} runs an older version")), Some(wire));

@@ -39,6 +39,13 @@ pub(crate) enum Depth {
     Checkup { committed: u64 },
 }
 
+impl Depth {
+    /// The entry that a checkup waits for.
+    pub(in crate::replica) fn checkup(self) -> Option<u64> {
+        if let Self::Checkup { committed } = self { Some(committed) } else { None }
+    }
+}
+
 #[derive(Clone, Default)]
 pub(in crate::replica) struct Report {
     pub(in crate::replica) health: NodeHealth,

@@ -21,7 +21,7 @@ use tokio::sync::{OwnedMutexGuard, watch};
 use super::address_book::point_to;
 use super::names::Names;
 use super::priorities::Priorities;
-use super::steering::{Steering, Topology};
+use super::steering::{Ask, Steering, Topology};
 use crate::base::error::OperationError;
 use crate::net::rpc::{Roster, Target};
 use crate::replica::clock::Clock;
@@ -143,7 +143,10 @@ impl Changes {
 
     /// Steers a replica of any group on this node.
     pub(crate) fn steer<'a>(&'a self, replica: &'a LocalReplica, topology: Topology) -> Steering<'a> {
-        Steering { replica, topology, ask: Box::new(|nodes, depth| Box::pin(self.reports(nodes, depth))) }
+        let group = replica.stored.group;
+        let ask: Ask<'a> =
+            Box::new(move |nodes, depth| Box::pin(self.reports_on([group].into(), nodes, depth)));
+        Steering { replica, topology, ask }
     }
 
     /// The topology of the default group.

@@ -80,7 +80,8 @@ async fn hand_over(
     let nodes = leaders.iter().flat_map(|(_, it)| it.successor_nodes()).collect();
     // If all disks are slow, the others seem healthy between two of their syncs. And if every quorum has a slow disk, an election only adds syncs.
     let is_slow = cause == Some(Cause::SyncOverdue);
-    let reports = changes.reports(nodes, if is_slow { Depth::Checkup { committed: 0 } } else { depth }).await;
+    let depth = if is_slow { Depth::Checkup { committed: 0 } } else { depth };
+    let reports = changes.reports_on(led.iter().map(|(_, it)| it.stored.group).collect(), nodes, depth).await;
     let leaving = leaders.iter().filter(|(_, it)| !is_slow || it.have_quorum(&reports));
     let transfers = Vec::from_iter(
         leaving.filter_map(|(own, it)| Some(it.transfer(Some(it.successor(&reports, *own)?)))),

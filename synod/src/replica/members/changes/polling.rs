@@ -17,6 +17,17 @@ use crate::replica::health::reports::{Depth, Report, Reports};
 impl Changes {
     /// Asks these members at once. They may include this node.
     pub(crate) async fn reports(&self, nodes: BTreeSet<NodeId>, depth: Depth) -> Reports {
+        self.reports_on(BTreeSet::new(), nodes, depth).await
+    }
+
+    /// Like [`reports`](Self::reports), and the peers say how far they have applied the logs of these groups, which ranks them as successors.
+    /// A [recent](Depth::Recent) report may lack that.
+    pub(crate) async fn reports_on(
+        &self,
+        groups: BTreeSet<u64>,
+        nodes: BTreeSet<NodeId>,
+        depth: Depth,
+    ) -> Reports {
         let ask = async |node| {
             let recent = self.poller.recent().get(&node).filter(|_| matches!(depth, Depth::Recent)).cloned();
             if let Some((_, report)) = recent {
@@ -25,7 +36,7 @@ impl Changes {
             let report = if node == self.id {
                 Some(self.own_report(depth).await)
             } else {
-                self.poll(node, depth).await
+                self.poll(node, depth, &groups).await
             };
             self.poller.recent().insert(node, (Instant::now(), report.clone()));
             Some((node, report?))
@@ -38,9 +49,9 @@ impl Changes {
         if self.leader() != Some(self.id) || !self.health.get().of(DEFAULT_GROUP).can_lead() {
             return Ok(());
         }
-        let health =
-            self.reports([node].into(), Depth::Checkup { committed: 0 }).await.of(node, DEFAULT_GROUP);
-        let Some(health) = health else { return Ok(()) };
+        let reports =
+            self.reports_on([DEFAULT_GROUP].into(), [node].into(), Depth::Checkup { committed: 0 }).await;
+        let Some(health) = reports.of(node, DEFAULT_GROUP) else { return Ok(()) };
         let Some(cause) = health.store.or(health.apply) else {
             let view = self.replica.view.borrow();
             let is_behind = view.members.1.votes(node) && !view.is_ready(node, health.fitness());
@@ -67,16 +78,13 @@ impl Changes {
     }
 
     async fn own_report(&self, depth: Depth) -> Report {
-        let health = match depth {
-            Depth::Checkup { committed } => self.health.check_up(committed).await,
-            _ => self.health.get(),
-        };
+        let health = self.health.report(&BTreeSet::new(), depth.checkup()).await;
         let mut unreached = self.members().ids().ids().to_vec();
         unreached.retain(|id| *id != self.id && self.peers.reached(*id).is_none());
         Report { health, unreached }
     }
 
-    async fn poll(&self, node: NodeId, depth: Depth) -> Option<Report> {
+    async fn poll(&self, node: NodeId, depth: Depth, groups: &BTreeSet<u64>) -> Option<Report> {
         let period = self.poller.election_timeout;
         let limit = match depth {
             Depth::Recent | Depth::Quick => period / 2,
@@ -90,19 +98,18 @@ impl Changes {
         tokio::select! {
             biased;
             () = disconnected => None,
-            report = timeout(limit, self.request_report(node, depth)) => report.ok()?,
+            report = timeout(limit, self.request_report(node, depth, groups)) => report.ok()?,
         }
     }
 
-    async fn request_report(&self, node: NodeId, depth: Depth) -> Option<Report> {
+    async fn request_report(&self, node: NodeId, depth: Depth, groups: &BTreeSet<u64>) -> Option<Report> {
         // Several members may advertise one name.
         let (target, members) = (Target::Address(self.peers.reached(node)?), self.members());
-        let checkup = if let Depth::Checkup { committed } = depth {
-            Some(Request::Checkup { committed })
-        } else {
-            None
-        };
-        for request in checkup.into_iter().chain([Request::DESCRIBE]) {
+        // Each request stands in for the one before it, which an earlier release may not know.
+        let poll =
+            (!groups.is_empty()).then(|| Request::Poll { groups: groups.clone(), checkup: depth.checkup() });
+        let checkup = depth.checkup().map(|committed| Request::Checkup { committed });
+        for request in poll.into_iter().chain(checkup).chain([Request::DESCRIBE]) {
             match self.poller.router.send(&target, request).await {
                 Ok(Response::Description(peer)) if peer.id == Some(node.get()) => {
                     let missed = members
@@ -125,7 +132,7 @@ impl Changes {
                 _ => return None,
             }
         }
-        // A release that knows neither request counts as healthy.
+        // A release that knows none of the requests counts as healthy.
         Some(Report::default())
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use synod_membership::configuration::Configuration;
 use synod_mux::Multiplexer;
+use synod_node::Status;
 use synod_transport::ids::NodeId;
 
 use super::default::DefaultGroup;
@@ -67,10 +68,14 @@ impl GroupHost {
         self.replicas.write().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The status of each replica of a group. During a move, a node may have two.
+    pub(super) fn statuses(&self, group: u64) -> Vec<Status> {
+        self.replicas().range(Key::all_of(group)).map(|(_, it)| it.local.handle.status()).collect()
+    }
+
     /// Why this node's replica of a group applies no commands.
     pub(super) fn stall_of(&self, group: u64) -> Option<String> {
-        let cause =
-            self.replicas().range(Key::all_of(group)).find_map(|(_, it)| it.local.handle.status().stalled)?;
+        let cause = self.statuses(group).into_iter().find_map(|it| it.stalled)?;
         let name = self.catalog.read(|it| Some(it.groups.get(&group)?.definition.name.clone()))?;
         Some(format!("the replica of the group {name:?} (id {group}) is stalled: {cause}"))
     }

@@ -14,6 +14,7 @@ use super::host::GroupHost;
 use super::replica::GroupReplica;
 use super::topology::topology;
 use crate::base::error::OperationError;
+use crate::base::message::health::Health;
 use crate::replica::health::reports::Depth;
 use crate::services::groups::catalog::{Assignment, CatalogEntry, Change, Key};
 use crate::services::groups::info::ReplicaState;
@@ -152,7 +153,12 @@ async fn should_lead(
         && replica.elected_at.borrow().elapsed() >= host.election_timeout * TENURE_TIMEOUTS
         && replica.local.view.borrow().caught_up().contains(&id(record.leader));
     let Some(node) = node.filter(|_| is_ready) else { return false };
-    let health = changes.reports([node].into(), Depth::Recent).await.of(node, replica.key.group());
+    // All groups share a recent report, so that they don't each ask a node that can't lead.
+    let group = replica.key.group();
+    if !changes.reports([node].into(), Depth::Recent).await.of(node, group).is_some_and(Health::leads_well) {
+        return false;
+    }
+    let health = changes.reports_on([group].into(), [node].into(), Depth::Quick).await.of(node, group);
     health.is_some_and(|it| {
         it.leads_well() && replica.local.view.borrow().is_ready(id(record.leader), it.fitness())
     })
