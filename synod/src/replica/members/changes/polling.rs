@@ -17,30 +17,27 @@ use crate::replica::health::reports::{Depth, Report, Reports};
 impl Changes {
     /// Asks these members at once. They may include this node.
     pub(crate) async fn reports(&self, nodes: BTreeSet<NodeId>, depth: Depth) -> Reports {
-        self.reports_on(BTreeSet::new(), nodes, depth).await
+        let ask = async |node| {
+            let recent = self.poller.recent().get(&node).filter(|_| matches!(depth, Depth::Recent)).cloned();
+            if let Some((_, report)) = recent {
+                return Some((node, report?));
+            }
+            let report = self.poll(node, depth, &BTreeSet::new()).await;
+            self.poller.recent().insert(node, (Instant::now(), report.clone()));
+            Some((node, report?))
+        };
+        Reports(join_all(nodes.into_iter().map(ask)).await.into_iter().flatten().collect())
     }
 
-    /// Like [`reports`](Self::reports), and the peers say how far they have applied the logs of these groups, which ranks them as successors.
-    /// A [recent](Depth::Recent) report may lack that.
+    /// Like [`reports`](Self::reports), and the members say how far they have applied the logs of these groups, which ranks them as
+    /// successors. Such a report is never shared with another caller.
     pub(crate) async fn reports_on(
         &self,
         groups: BTreeSet<u64>,
         nodes: BTreeSet<NodeId>,
         depth: Depth,
     ) -> Reports {
-        let ask = async |node| {
-            let recent = self.poller.recent().get(&node).filter(|_| matches!(depth, Depth::Recent)).cloned();
-            if let Some((_, report)) = recent {
-                return Some((node, report?));
-            }
-            let report = if node == self.id {
-                Some(self.own_report(depth).await)
-            } else {
-                self.poll(node, depth, &groups).await
-            };
-            self.poller.recent().insert(node, (Instant::now(), report.clone()));
-            Some((node, report?))
-        };
+        let ask = async |node| Some((node, self.poll(node, depth, &groups).await?));
         Reports(join_all(nodes.into_iter().map(ask)).await.into_iter().flatten().collect())
     }
 
@@ -77,40 +74,43 @@ impl Changes {
         }
     }
 
-    async fn own_report(&self, depth: Depth) -> Report {
-        let health = self.health.report(&BTreeSet::new(), depth.checkup()).await;
+    async fn own_report(&self, depth: Depth, groups: &BTreeSet<u64>) -> Report {
+        let health = self.health.report(groups, depth.checkup()).await;
         let mut unreached = self.members().ids().ids().to_vec();
         unreached.retain(|id| *id != self.id && self.peers.reached(*id).is_none());
         Report { health, unreached }
     }
 
     async fn poll(&self, node: NodeId, depth: Depth, groups: &BTreeSet<u64>) -> Option<Report> {
-        let period = self.poller.election_timeout;
-        let limit = match depth {
-            Depth::Recent | Depth::Quick => period / 2,
-            Depth::Patient | Depth::Checkup { .. } => self.health.overdue_after.saturating_add(period),
-        };
+        if node == self.id {
+            return Some(self.own_report(depth, groups).await);
+        }
         let disconnected = async {
             while self.peers.reached(node).is_some() {
-                sleep(period / 8).await;
+                sleep(self.poller.election_timeout / 8).await;
             }
         };
         tokio::select! {
             biased;
             () = disconnected => None,
-            report = timeout(limit, self.request_report(node, depth, groups)) => report.ok()?,
+            report = self.request_report(node, depth, groups) => report,
         }
     }
 
     async fn request_report(&self, node: NodeId, depth: Depth, groups: &BTreeSet<u64>) -> Option<Report> {
+        let period = self.poller.election_timeout;
+        let limit = match depth {
+            Depth::Recent | Depth::Quick => period / 2,
+            Depth::Patient | Depth::Checkup { .. } => self.health.overdue_after.saturating_add(period),
+        };
         // Several members may advertise one name.
         let (target, members) = (Target::Address(self.peers.reached(node)?), self.members());
-        // Each request stands in for the one before it, which an earlier release may not know.
+        // Each request stands in for the one before it, which an earlier release may not know. So each has the whole limit.
         let poll =
             (!groups.is_empty()).then(|| Request::Poll { groups: groups.clone(), checkup: depth.checkup() });
         let checkup = depth.checkup().map(|committed| Request::Checkup { committed });
         for request in poll.into_iter().chain(checkup).chain([Request::DESCRIBE]) {
-            match self.poller.router.send(&target, request).await {
+            match timeout(limit, self.poller.router.send(&target, request)).await.ok()? {
                 Ok(Response::Description(peer)) if peer.id == Some(node.get()) => {
                     let missed = members
                         .iter()

@@ -27,7 +27,7 @@ const TICKS: u32 = 8;
 /// After how many election timeouts an attempt is given up, and a failed transfer is retried. A transfer blocks writes for up to one timeout.
 const RETRY_TIMEOUTS: u32 = 8;
 /// For how many election timeouts a new leader stays. Its predecessor may have left because of a slow disk. That
-/// takes up to one timeout to reach its node's health, and a report may be as old again.
+/// takes up to one timeout to reach its node's health, and a report may take half of one to arrive.
 const TENURE_TIMEOUTS: u32 = 3;
 
 /// The groups that are moving, according to the catalog.
@@ -44,11 +44,12 @@ pub(super) async fn run(host: Arc<GroupHost>, moving: Moving) {
             _ = ticks.tick() => {
                 let now = Instant::now();
                 waiting.retain(|_, until| *until > now);
-                due.extend(moving.lock().unwrap_or_else(PoisonError::into_inner).iter().copied());
                 tick = (tick + 1) % TICKS;
-                if tick == 0 {
+                // A round must end before the next one begins. Otherwise the lowest keys could take all turns.
+                if tick == 0 && due.is_empty() {
                     due.extend(host.misplaced.lock().unwrap_or_else(PoisonError::into_inner).iter().copied());
                 }
+                due.extend(moving.lock().unwrap_or_else(PoisonError::into_inner).iter().copied());
             }
             Some((key, may_retry)) = running.next() => if may_retry {
                 waiting.remove(&key);
