@@ -102,6 +102,8 @@ pub(crate) async fn serve(node: impl Node) -> Result<()> {
 }
 
 async fn fill(node: &impl Node, Load { callers, keys, .. }: Load) -> Result<u64> {
+    // A new leader of openraft refuses writes until a quorum has acknowledged it. A linearizable read waits for that.
+    node.read(key(0)).await?;
     let mut tasks = JoinSet::new();
     for caller in 0..callers {
         let node = node.clone();
