@@ -3,6 +3,7 @@
 //! Both are libraries, so the callers run in the process of the leader or of a follower.
 
 mod cluster;
+mod framing;
 mod http;
 mod node;
 mod ours;
@@ -44,8 +45,10 @@ struct Args {
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 enum System {
-    /// With Raft.
+    /// With Raft, and an HTTP request for each call of `send`.
     SynodReplica,
+    /// The same, but the calls share streaming requests.
+    SynodReplicaStreaming,
     /// Pipelines its appends in one stream for each follower.
     Openraft,
     /// Has one request in flight for each follower, which makes its batches larger.
@@ -75,7 +78,7 @@ fn main() -> Result<()> {
 async fn run_node(settings: &Settings) -> Result<()> {
     std::fs::create_dir_all(&settings.data)?;
     match settings.system {
-        System::SynodReplica => serve(ours::start(settings).await?).await,
+        System::SynodReplica | System::SynodReplicaStreaming => serve(ours::start(settings).await?).await,
         System::Openraft | System::OpenraftSequential => serve(peer_openraft::start(settings).await?).await,
     }
 }
@@ -146,6 +149,7 @@ impl System {
     const fn name(self) -> &'static str {
         match self {
             Self::SynodReplica => "synod-replica",
+            Self::SynodReplicaStreaming => "synod-replica, streaming",
             Self::Openraft => "openraft, pipelined",
             Self::OpenraftSequential => "openraft, sequential",
         }

@@ -1,5 +1,7 @@
 //! A node of `synod-replica` with Raft. Like openraft, it applies commands on the runtime's threads.
 
+mod streams;
+
 use std::io::Read;
 
 use anyhow::{Context as _, Result};
@@ -15,17 +17,26 @@ use synod_transport::service::{Frozen, Service};
 use synod_transport::store::StoreError;
 use synod_wal::FileSnapshotStore;
 
+use crate::System;
 use crate::http::{self, Client};
 use crate::node::{Node, Settings};
 use crate::state::{KEPT_ENTRIES, Kv, SNAPSHOT_AFTER};
+use streams::Streams;
 
-pub(crate) async fn start(Settings { data, listen, addresses, number, .. }: &Settings) -> Result<impl Node> {
+pub(crate) async fn start(settings: &Settings) -> Result<impl Node> {
+    let Settings { system, data, listen, addresses, number } = settings;
     let snapshots = FileSnapshotStore::open(data.join("snapshots"), u64::MAX)?;
     let log = ThreadedLog::open(SqliteLog::open(&data.join("log.db"))?)?;
-    let client = Client::http1();
+    let (client, streams) = (Client::http1(), Streams::new());
+    let is_streaming = *system == System::SynodReplicaStreaming;
     let send = move |address: String, request| {
-        let client = client.clone();
-        async move { client.post(&address, "/replica", request).await }
+        let (client, streams) = (client.clone(), streams.clone());
+        async move {
+            match is_streaming {
+                true => streams.call(address, request).await,
+                false => client.post(&address, "/replica", request).await,
+            }
+        }
     };
     let address = addresses.get(*number).context("the node has no address")?;
     let mut options = Options::new(address, Start::Bootstrap(addresses.clone()));
@@ -34,7 +45,8 @@ pub(crate) async fn start(Settings { data, listen, addresses, number, .. }: &Set
     (options.snapshot_after_bytes, options.fast_service) = (u64::MAX, true);
     let replica = Replica::open(synod_raft::Raft::new, log, snapshots, Kv::default(), send, options).await?;
     let receive = async |replica: State<Replica<Kv>>, request| replica.receive(request).await;
-    http::serve(listen, Router::new().route("/replica", post(receive)).with_state(replica.clone())).await?;
+    let routes = Router::new().route("/replica", post(receive)).route(streams::ROUTE, post(streams::answer));
+    http::serve(listen, routes.with_state(replica.clone())).await?;
     Ok(replica)
 }
 

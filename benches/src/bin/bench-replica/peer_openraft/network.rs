@@ -1,4 +1,4 @@
-//! openraft's messages over HTTP, in postcard. A pipeline is one request, whose bodies are streams of messages with a length prefix.
+//! openraft's messages over HTTP, in postcard. A pipeline is one request, whose bodies are streams of messages.
 
 use std::fmt::Display;
 use std::io;
@@ -9,9 +9,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::future::{BoxFuture, ready};
-use futures_util::stream::{self, BoxStream};
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use openraft::ReadPolicy;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -27,11 +27,10 @@ use synod_benches::openraft::{Command, Types, unreachable};
 use tokio::sync::Semaphore;
 
 use super::machine::{Raft, Snapshot};
+use crate::framing::{body_of, messages};
 use crate::http::Client;
 use crate::state::Kv;
 
-/// How many messages that are ready together share a chunk of the body.
-const MESSAGES_PER_CHUNK: usize = 64;
 /// With more concurrent calls than this, HTTP/2 is faster than a connection for each.
 const MOST_CONNECTIONS: usize = 64;
 
@@ -185,37 +184,6 @@ impl RaftNetworkV2<Types> for Peer {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         Ok(self.call("/snapshot", &(vote, meta, &*snapshot)).await?)
     }
-}
-
-fn body_of<T: Serialize>(messages: impl Stream<Item = io::Result<T>> + Send + 'static) -> Body {
-    Body::from_stream(messages.ready_chunks(MESSAGES_PER_CHUNK).map(|messages| {
-        messages.into_iter().try_fold(Vec::new(), |mut frame, message| {
-            let message = message?;
-            let len = postcard::experimental::serialized_size(&message).map_err(io::Error::other)?;
-            frame.reserve(8 + len);
-            frame.extend((len as u64).to_le_bytes());
-            postcard::to_extend(&message, frame).map_err(io::Error::other)
-        })
-    }))
-}
-
-fn messages<T: DeserializeOwned + Send>(body: Body) -> impl Stream<Item = io::Result<T>> + Send {
-    stream::try_unfold((body.into_data_stream(), BytesMut::new()), |(mut frames, mut buffer)| async {
-        loop {
-            if let Some((len, rest)) = buffer.split_first_chunk() {
-                let len = usize::try_from(u64::from_le_bytes(*len)).map_err(io::Error::other)?;
-                if let Some(message) = rest.get(..len) {
-                    let message = postcard::from_bytes(message).map_err(io::Error::other)?;
-                    buffer.advance(8 + len);
-                    return Ok(Some((message, (frames, buffer))));
-                }
-            }
-            match frames.try_next().await.map_err(io::Error::other)? {
-                Some(frame) => buffer.extend_from_slice(&frame),
-                None => return Ok(None),
-            }
-        }
-    })
 }
 
 fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, Failure> {
