@@ -180,7 +180,8 @@ impl<L: ReplicatedLog<H>, H: ConfigurationHistory> Quiescent<L, H> {
         };
         self.stir(now, Some(from), out);
         if matches!(input, Input::Wake) {
-            return self.on_wake(now, out);
+            // Without a leader, the timeout may be overdue. Campaigning together with the sender would split the vote.
+            return if self.protocol.leader().is_some() { self.on_wake(now, out) } else { Ok(()) };
         }
         self.pass(now, input, Some(from), out)?;
         if self.protocol.leader() == Some(from) {

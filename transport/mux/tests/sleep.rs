@@ -302,6 +302,20 @@ for_both! {
         }
     }
 
+    fn a_replica_whose_timeout_is_overdue_supports_a_campaign_instead_of_starting_one() {
+        let mut group = Group::asleep(false);
+        group.world.is_lost = |_, _, _| true;
+        group.report(1, 0);
+        group.report(2, 0);
+        group.pass(5000);
+        group.world.is_lost = |from, to, _| from == 0 || to == 0;
+        group.world.drift = Duration::from_secs(10);
+        group.world.sent.clear();
+        group.on(1, Host::wake);
+        assert_eq!(group.leaders(), [0, 1]);
+        assert!(!group.world.sent.iter().any(|(_, to, kind)| *to == 1 && matches!(*kind, "PreVote" | "Poll")));
+    }
+
     fn the_failure_of_a_follower_wakes_only_a_leader_without_a_quorum() {
         let mut group = Group::asleep(false);
         group.report(0, 2);
