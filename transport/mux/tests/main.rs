@@ -12,3 +12,4 @@ mod nodes;
 mod ports;
 mod simulation;
 mod sleep;
+mod storms;

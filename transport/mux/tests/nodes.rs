@@ -1,5 +1,7 @@
 //! Sleeping groups on ports, driven by `synod-node`.
 
+use std::time::Duration;
+
 use synod_mux::{Multiplexer, Options, Quiescent};
 use synod_node::{Consistency, Handle, Workers};
 use synod_raft::{Config, Raft};
@@ -13,10 +15,16 @@ use crate::common::{A, B, C, cluster, pass};
 use crate::journal::Journal;
 
 /// The member on node `n` has the id `10 + n`.
-fn replica(mux: &Multiplexer, workers: &Workers, group: u64, node: NodeId) -> Handle<Journal> {
+pub(crate) fn replica(
+    mux: &Multiplexer,
+    workers: &Workers,
+    group: u64,
+    node: NodeId,
+    election_delay: Duration,
+) -> Handle<Journal> {
     let member = |node: NodeId| NodeId::new(10 + node.get());
-    let (config, store) =
-        (Config { seed: 3 * group + node.get(), ..Config::new(member(node)) }, MemLogStore::new());
+    let config = Config { seed: 3 * group + node.get(), election_delay, ..Config::new(member(node)) };
+    let store = MemLogStore::new();
     let raft = Raft::new(
         config.clone(),
         Static::new(Members::new([A, B, C].map(member)).unwrap()),
@@ -40,7 +48,11 @@ fn leader(replicas: &[Handle<Journal>]) -> &Handle<Journal> {
 async fn idle_groups_do_nothing_and_survive_the_failure_of_a_node() {
     let ((_network, nodes), workers) = (cluster(Options::default()), Workers::new(2));
     let open = |group| {
-        nodes.iter().zip([A, B, C]).map(|(node, id)| replica(&node.mux, &workers, group, id)).collect()
+        nodes
+            .iter()
+            .zip([A, B, C])
+            .map(|(node, id)| replica(&node.mux, &workers, group, id, Duration::ZERO))
+            .collect()
     };
     let groups: Vec<Vec<_>> = (0..60).map(open).collect();
     pass(10).await;

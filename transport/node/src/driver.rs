@@ -21,6 +21,7 @@
 mod applying;
 mod frames;
 mod proposing;
+mod timeouts;
 mod verdicts;
 
 use core::future::poll_fn;
@@ -40,6 +41,7 @@ use synod_transport::time::Instant;
 
 use crate::background::Background;
 use crate::control::{Commands, Control};
+use crate::elections::Elections;
 use crate::error::{NodeError, ReadError};
 use crate::handle::Requests;
 use crate::intake::Intake;
@@ -54,10 +56,6 @@ use crate::transfers::Transfers;
 use crate::turn::Turn;
 use crate::waiting::{Proposals, Reads};
 use crate::workers::Workers;
-
-/// The shortest time between two timeouts. Tokio's timer is no more precise, and a machine that asks for a time in the past
-/// must not keep the driver busy.
-const SHORTEST_SLEEP: Duration = Duration::from_millis(1);
 
 /// A driver that has had nothing to do for this long frees its buffers. A node may have thousands of idle ones.
 const SHRINK_AFTER: Duration = Duration::from_millis(250);
@@ -93,6 +91,7 @@ pub struct Driver<M: Machine, S, N, V> {
     watchdog: Watchdog,
     stamps: Stamps,
     role: (Role, Term, Option<NodeId>),
+    elections: Elections,
     counters: Counters,
 }
 
@@ -162,6 +161,7 @@ where
             watchdog: Watchdog::default(),
             stamps: Stamps::default(),
             role: (status.role, status.term, status.leader),
+            elections: Elections::default(),
             counters: Counters::default(),
         }
     }
@@ -191,6 +191,7 @@ where
         self.service.snapshot_workers = Some(snapshots.clone());
         self.snapshots.work_on(snapshots);
         self.intake.pipelining = Some(service.pipelining());
+        self.elections.permits = Some(service.elections());
         self
     }
 
@@ -263,6 +264,7 @@ where
 
     async fn run_to_end(&mut self) -> Result<(), NodeError> {
         let outcome = self.run_rounds().await;
+        self.elections.end_turn();
         // If the node has lost entries, record that durably before answering any caller, because a caller may then end the process.
         let stored = poll_fn(|cx| self.host.poll_store_verdict(cx)).await;
         let outcome = stored.map_err(NodeError::VerdictNotStored).and(outcome);
@@ -358,12 +360,17 @@ where
         timer: &mut Timer,
         cx: &mut Context<'_>,
     ) -> Result<bool, NodeError> {
-        Ok(self.take_receipts(now, cx)?
-            | self.take_frames(timer, cx)?
-            | self.take_peer_down(now, cx)?
-            | self.take_proposals(now, timer, cx)?
+        self.elections.review(now, self.host.apply_through(), self.timeout_at());
+        let has_news =
+            self.take_receipts(now, cx)? | self.take_frames(timer, cx)? | self.take_peer_down(now, cx)?;
+        let has_requests = self.take_proposals(now, timer, cx)?
             | self.take_reads(timer, cx)?
-            | self.take_commands(now, timer, cx)?
+            | self.take_commands(now, timer, cx)?;
+        if has_requests {
+            self.hurry_failover(now)?;
+        }
+        Ok(has_news
+            | has_requests
             | self.act_for_service(now, timer)?
             | self.check_timer(now, cx, timer)?
             | self.pass_snapshots(now, cx)?)
@@ -450,55 +457,6 @@ where
         Ok(true)
     }
 
-    fn check_timer(
-        &mut self,
-        now: Instant,
-        cx: &mut Context<'_>,
-        timer: &mut Timer,
-    ) -> Result<bool, HostError> {
-        if self.proposals.check_patience(now) {
-            return Ok(true);
-        }
-        if !self.host.has_room() {
-            if timer.poll(cx, now, self.proposals.wake_at()).is_ready() {
-                cx.waker().wake_by_ref();
-            }
-            return Ok(false);
-        }
-        let due = self.host.wake_at().min(self.snapshots.wake_at()).max(self.last_wake.plus(SHORTEST_SLEEP));
-        if due <= now {
-            self.last_wake = now;
-            self.host.wake(now)?;
-            return Ok(true);
-        }
-        if self.shrink_at <= now {
-            self.shrink_to_fit();
-        }
-        // If the timer has fired since we read the clock, the task runs again and handles it.
-        let others = self.shrink_at.min(self.service_wakes_at()).min(self.proposals.wake_at());
-        let held = self.intake.writes.wake_at(now).min(self.intake.reads.wake_at(now));
-        if timer.poll(cx, now, due.min(others).min(held)).is_ready() {
-            cx.waker().wake_by_ref();
-        }
-        Ok(false)
-    }
-
-    #[cold]
-    fn shrink_to_fit(&mut self) {
-        self.shrink_at = Instant::MAX;
-        self.host.shrink_to_fit();
-        self.frames.shrink_to_fit();
-        self.new_reads.shrink_to_fit();
-        self.payloads.shrink_to_fit();
-        self.events.shrink_to_fit();
-        self.committed.shrink_to_fit();
-        self.proposals.shrink_to_fit();
-        self.reads.shrink_to_fit();
-        self.requests.proposals.shrink_to_fit();
-        self.commands.shrink_to_fit();
-        self.service.here().into_iter().for_each(Turn::shrink_to_fit);
-    }
-
     /// Tells waiting callers what the machine has decided.
     fn handle_events(&mut self) {
         self.host.take_events(&mut self.events);
@@ -516,7 +474,12 @@ where
                 Event::ReadReady { tag, index } => self.reads.confirm(tag, index),
                 Event::News { answers, news } => self.commands.report(answers, news),
                 Event::Role { role, term, leader } => {
+                    // The first term may be the stored one, which no election has to confirm.
+                    if self.role.1 != Term::ZERO && term > self.role.1 {
+                        self.elections.enter_term();
+                    }
                     self.role = (role, term, leader);
+                    self.elections.set_role(role, leader);
                     self.stamps.role_changed();
                     let stall =
                         self.stall.as_deref().and_then(Stall::failure).or(self.watchdog.verdict.as_ref());

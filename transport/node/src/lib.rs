@@ -27,6 +27,7 @@ mod chunk_sizes;
 mod control;
 mod driver;
 mod early_chunks;
+mod elections;
 mod error;
 mod gate;
 mod handle;

@@ -12,6 +12,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::task::{JoinHandle, spawn_blocking};
 
+use crate::elections::Permits;
 use crate::error::NodeError;
 use crate::pipelining::Pipelining;
 
@@ -31,6 +32,15 @@ type Job = Box<dyn FnOnce(&dyn Fn() -> Arc<Untaken>) + Send>;
 ///
 /// While 16 or more drivers of a pool have proposals in flight, each waits for its last step before the next, unless it has 256 proposals in flight. That
 /// makes larger batches, and adds up to one round trip.
+///
+/// # Elections
+///
+/// Thousands of concurrent elections would time each other out. So the drivers that share a pool for their services take turns. The number of concurrent
+/// elections starts at 16, and grows up to 1024 while they take at most half a second longer than the fastest one. Groups without a quorum wait in a queue of their own, and
+/// about 128 of them retry each second.
+///
+/// Until its turn, a replica that doesn't lead answers messages, but gets no timeouts, and its [`Status`](crate::Status) may name a leader that is down. A request or a
+/// message lets a follower whose leader is down skip the queue.
 #[derive(Clone)]
 pub struct Workers(Arc<Pool>);
 
@@ -40,6 +50,7 @@ struct Pool {
     submitted: Condvar,
     /// How many drivers have proposals in flight.
     busy: Arc<AtomicUsize>,
+    elections: Arc<Permits>,
 }
 
 /// Invariant: there are no jobs without a task.
@@ -68,11 +79,16 @@ impl Workers {
             queue: Mutex::default(),
             submitted: Condvar::new(),
             busy: Arc::default(),
+            elections: Arc::new(Permits::new()),
         }))
     }
 
     pub(crate) fn pipelining(&self) -> Pipelining {
         Pipelining::new(Arc::clone(&self.0.busy))
+    }
+
+    pub(crate) fn elections(&self) -> Arc<Permits> {
+        Arc::clone(&self.0.elections)
     }
 
     /// Queues a job. It is dropped without running if the runtime shuts down.

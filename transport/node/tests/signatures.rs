@@ -42,6 +42,7 @@ fn start<M: Machine, S: LogStore, N: Transport + Inbound, V: Service + Send + 's
         synod_node::start::<M, S, N, V>(host, network, service, Options::default());
     let _: Control<M> = driver.control();
     let driver: Driver<M, S, N, V> = driver.with_snapshots(snapshots);
+    is_shared::<Workers>();
     let driver: Driver<M, S, N, V> = driver.with_workers(workers, workers);
     let driver: Driver<M, S, N, V> = driver.without_threads();
     driver.run()

@@ -41,6 +41,10 @@ where
             return Ok(false);
         }
         let now = timer.now();
+        // A report that waits for its turn is older than these frames.
+        if self.hurry_failover(now)? {
+            return Ok(true);
+        }
         let mut taken = 0;
         let mut outcome = Ok(());
         for received in &mut self.frames {
@@ -76,7 +80,14 @@ where
         }
         let Poll::Ready(peer) = self.network.poll_peer_down(cx) else { return Ok(false) };
         self.snapshots.early.forget(peer);
-        self.host.peer_down(now, peer).map(|()| true)
+        // A timeout follows each report. A replica that waits for its turn loses the reports about other peers, which are only hints for a leader.
+        let is_leader = self.role.2 == Some(peer);
+        if !(is_leader || self.timeout_at() <= now) || self.elections.poll_turn(cx, now) {
+            self.host.peer_down(now, peer)?;
+        } else if is_leader {
+            self.elections.down = Some(peer);
+        }
+        Ok(true)
     }
 
     pub(super) fn pass_snapshots(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<bool, NodeError> {
