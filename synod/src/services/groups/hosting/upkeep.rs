@@ -104,7 +104,9 @@ impl GroupUpkeep {
         self.host.default.space.set_group_snapshot_room(largest.map(|it| Arc::clone(&it.snapshot_room)));
         let (mut most_lag, mut slow) = (0, BTreeSet::new());
         for replica in replicas.values() {
-            let (standing, leads) = (replica.local.view.borrow().standing, replica.local.leads());
+            // Borrow the view only once in a statement. A second borrow deadlocks if the driver has begun to wait for the first one.
+            let standing = replica.local.view.borrow().standing;
+            let leads = standing.situation.is_some();
             stalled.extend(replica.local.handle.status().stalled.map(|_| replica.key.group()));
             slow.extend(standing.has_slow_disk.then_some(replica.key.group()));
             if leads {
