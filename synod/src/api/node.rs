@@ -115,9 +115,15 @@ impl<V: Service + Send + 'static> Node<V> {
 
     /// Waits until this node knows members that fulfil a condition, or has stopped.
     pub async fn wait_for_members(&self, is_met: impl Fn(&Configuration) -> bool) {
-        // An error means that the node has stopped.
-        let _ =
-            self.running.group.changes.replica.view.clone().wait_for(|view| is_met(&view.members.1)).await;
+        let mut view = self.running.group.changes.replica.view.clone();
+        loop {
+            // The condition may use this node, so it must not run while the view is borrowed.
+            let members = view.borrow_and_update().members.1.clone();
+            // An error means that the node has stopped.
+            if is_met(&members) || view.changed().await.is_err() {
+                return;
+            }
+        }
     }
 
     /// On a leader: up to which index the log of each member is known to match. Empty on other nodes.

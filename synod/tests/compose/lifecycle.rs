@@ -166,3 +166,18 @@ fn a_start_does_not_block_the_runtime() {
         start.await.unwrap().stop().await;
     });
 }
+
+#[synod_slow::slow]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_node_goes_on_while_a_condition_on_its_members_runs() {
+    let cluster = Cluster::start(1, List::default).await.unwrap();
+    let (node, runtime) = (cluster.node(0), tokio::runtime::Handle::current());
+    node.wait_for_members(|_| {
+        let learner =
+            node.add_learner(synod::membership::configuration::StoreId(7), ([127, 0, 0, 1], 1).into());
+        tokio::task::block_in_place(|| runtime.block_on(soon(learner))).unwrap();
+        true
+    })
+    .await;
+    assert_eq!(node.members().iter().count(), 2);
+}
