@@ -40,7 +40,9 @@ type Job = Box<dyn FnOnce(&dyn Fn() -> Arc<Untaken>) + Send>;
 /// about 128 of them retry each second.
 ///
 /// Until its turn, a replica that doesn't lead answers messages, but gets no timeouts, and its [`Status`](crate::Status) may name a leader that is down. A request or a
-/// message lets a follower whose leader is down skip the queue.
+/// message lets a follower whose leader is down skip the queue, and the first campaign of a new group needs no turn.
+///
+/// The limit needs a few elections' time to grow. With a round trip of 200 ms, that delays the failover of 300 idle groups by about 2 s.
 #[derive(Clone)]
 pub struct Workers(Arc<Pool>);
 
