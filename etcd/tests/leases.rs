@@ -115,3 +115,20 @@ async fn a_caller_without_a_lease_holds_the_lock_for_a_minute_however_long_it_wa
         assert!((SECOND * 59..SECOND * 61).contains(&acquired.elapsed()), "{:?}", acquired.elapsed());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_without_a_lease_leaves_no_key_whenever_it_gives_up() {
+    let members = Members::start(3, Protocol::Raft, |_| ()).await;
+    let follower = (members.nodes.leader().await + 1) % 3;
+    members.nodes.network(follower).set_latency(Duration::from_millis(10));
+    let (etcd, mut limit) = (members.at(follower), Duration::from_millis(5));
+    // The limit passes the grant, the put, the read of the queue and the last renewal.
+    while timeout(limit, lock(etcd, 0)).await.map(Result::unwrap).is_err() {
+        pass(SECOND).await;
+        assert_eq!(etcd.count().await, 0, "after {limit:?}");
+        limit += Duration::from_millis(10);
+    }
+    pass(SECOND).await;
+    assert_eq!(etcd.count().await, 1);
+    assert!(limit > Duration::from_millis(60), "{limit:?}");
+}

@@ -23,7 +23,7 @@ use crate::wire::kv::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, Done, Header, KeyValue, PutRequest,
     RangeRequest, RangeResponse, RequestOp, Response, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
-use crate::wire::lease::LeaseGrantRequest;
+use crate::wire::lease::{LeaseGrantRequest, LeaseId};
 use crate::wire::recipes::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, LockRequest, LockResponse,
     ProclaimRequest, ResignRequest, UnlockRequest,
@@ -37,6 +37,10 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Takes a contender out of the queue if its caller gives up.
 struct Waiting(Arc<Api>, Option<LeaderKey>);
+
+/// Revokes the lease that was granted to a caller who gives up or gets an error. That caller can't know that it has the lock, and
+/// its retry gets another lease, so the key would block everybody until the lease ends.
+struct Granted(Arc<Api>, Option<i64>);
 
 impl Api {
     pub(crate) async fn lock(self: Arc<Self>, request: LockRequest) -> Result<LockResponse, Status> {
@@ -111,15 +115,14 @@ impl Api {
             return self.queue(name, lease, value).await;
         }
         let id = Arc::clone(&self).lease_grant(LeaseGrantRequest { ttl: DEFAULT_TTL, id: 0 }).await?.id;
+        let mut granted = Granted(Arc::clone(&self), Some(id));
         let renewal = TimeToLive { id, renew: true, with_keys: false };
         let acquired = tokio::select! {
             acquired = Arc::clone(&self).queue(name, id, value) => acquired?,
             never = self.keep_renewing(renewal) => match never {},
         };
-        // A caller that gets an error doesn't know that it has the lock.
-        let mut waiting = Waiting(Arc::clone(&self), Some(acquired.1.clone()));
         if self.replica.time_to_live(renewal).await?.ttl > 0 {
-            waiting.1 = None;
+            granted.1 = None;
             Ok(acquired)
         } else {
             Err(SESSION_EXPIRED.into())
@@ -220,6 +223,18 @@ impl Drop for Waiting {
                     "a contender that has given up stays queued until its lease ends: {}",
                     error.message()
                 );
+            }
+        });
+    }
+}
+
+impl Drop for Granted {
+    fn drop(&mut self) {
+        let (Some(id), Ok(runtime)) = (self.1.take(), tokio::runtime::Handle::try_current()) else { return };
+        let api = Arc::clone(&self.0);
+        runtime.spawn(async move {
+            if let Err(error) = api.lease_revoke(LeaseId { id }).await {
+                tracing::info!("the lease of a failed contender stays until it expires: {}", error.message());
             }
         });
     }
