@@ -1,6 +1,7 @@
 //! The peer port gives no client more than its permissions.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use synod::{PemFiles, Remote, Role, Tls};
 use synod_kit::{Process, TIMEOUT};
@@ -196,4 +197,26 @@ async fn after_auth_enable_a_port_without_tls_gives_no_backup_and_admits_only_ad
     assert!(!first.as_root("cluster/member/list", "{}").contains(&second.url()));
     first.add(&second);
     uninvited.wait_for_line(SERVING).unwrap();
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_port_without_tls_gives_no_backup_while_its_member_restarts() {
+    let pki = pki();
+    let host = Host::new(&pki, 2, "http");
+    let mut server = host.serve(&[], MUTUAL);
+    host.enable_auth();
+    for _ in 0..3 {
+        server.kill().unwrap();
+        server = host.start(&[], MUTUAL);
+        // A new caller in every few milliseconds, so that some arrive before the start has ended.
+        let callers = (0..100).map(async |number| {
+            crate::support::pass(Duration::from_millis(10) * number).await;
+            host.backup(None).await.unwrap_err()
+        });
+        futures_util::future::join_all(callers).await;
+        server.wait_for_line(SERVING).unwrap();
+        let error = host.backup(None).await.unwrap_err();
+        assert!(error.contains("etcdctl snapshot save"), "{error}");
+    }
 }
