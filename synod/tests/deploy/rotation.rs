@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::{join_all, try_join_all};
-use synod::{Authority, MemoryStorage, Remote, Role, Tls};
+use synod::{Authority, MemoryStorage, Registers, Remote, Role, Tls};
 use synod_kit::until_async;
 
 use super::{Sum, builder, soon};
@@ -83,4 +83,36 @@ async fn a_rotation_ends_the_connections_of_the_old_secret_and_fails_no_other_ca
         is_done.set(true);
     };
     tokio::join!(load, rotate);
+}
+
+#[synod_slow::slow]
+#[tokio::test]
+async fn a_rotation_ends_the_connections_of_the_old_secret_to_standalone_registers() {
+    let files = tempfile::tempdir().unwrap();
+    let [secret, stolen] = ["secret", "stolen"].map(|it| files.path().join(it));
+    let [old, new] = [(); 2].map(|()| Authority::new_secret().unwrap());
+    [&secret, &stolen].into_iter().for_each(|path| fs::write(path, &old).unwrap());
+    let peers = synod_kit::ports::reserve_many::<2>().unwrap().map(|it| it.to_string());
+    let tls = Tls::from_secret_file(&secret).unwrap();
+    let open = |number: u64| {
+        let directory = files.path().join(number.to_string());
+        Registers::open_with(directory, number, [peers.join(",")], |tcp| tcp.tls = Some(tls.clone()))
+    };
+    let nodes = soon(try_join_all([open(1), open(2)])).await.unwrap();
+    let thief = Remote::connect_tls(Tls::from_secret_file(&stolen).unwrap(), &peers).registers();
+    let install = |text: &str| {
+        fs::write(&secret, text).unwrap();
+        assert!(tls.reload().is_ok());
+    };
+    for text in [format!("{old}\n{new}"), format!("{new}\n{old}")] {
+        install(&text);
+        thief.set("key", "stolen").await.unwrap();
+    }
+    install(&new);
+    until_async(async || thief.get("key").await.is_err()).await;
+    for node in &nodes {
+        until_async(async || node.set("key", "kept").await.is_ok()).await;
+        assert!(thief.set("key", "stolen").await.is_err());
+        assert_eq!(node.get("key").await, Ok(Some("kept".into())));
+    }
 }
