@@ -14,7 +14,8 @@ use anyhow::{Context, Result, bail};
 use criterion::measurement::{Measurement, ValueFormatter, WallTime};
 use criterion::{BenchmarkGroup, BenchmarkId, SamplingMode, Throughput};
 use rustix::stdio::dup2_stdout;
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::figure::{Figure, Row};
 use crate::measure::{Effort, number, thread_cpu_ns};
@@ -65,6 +66,22 @@ pub fn group(criterion: &mut Criterion, name: impl Into<String>, operations: u64
 /// Measures an operation on one thread.
 pub fn single<T>(group: &mut Group<'_>, name: &str, metric: &str, mut operation: impl FnMut() -> T) {
     group.bench_function(BenchmarkId::new(name, metric), |bencher| bencher.iter(&mut operation));
+}
+
+/// Measures writing a value to postcard and JSON, into memory that is reused, and reading it back.
+pub fn serde<T: Serialize + DeserializeOwned>(group: &mut Group<'_>, name: &str, value: &T) {
+    let (binary, json) = (must(postcard::to_allocvec(value)), must(serde_json::to_string(value)));
+    let (mut slice, mut vector) = (binary.clone(), Vec::new());
+    single(group, name, "to postcard", || {
+        black_box(must(postcard::to_slice(black_box(value), &mut slice))).len()
+    });
+    single(group, name, "from postcard", || must(postcard::from_bytes::<T>(black_box(&binary))));
+    single(group, name, "to JSON", || {
+        vector.clear();
+        must(serde_json::to_writer(&mut vector, black_box(value)));
+        black_box(&vector).len()
+    });
+    single(group, name, "from JSON", || must(serde_json::from_str::<T>(black_box(&json))));
 }
 
 /// Measures an operation on one thread, and on two that share its object.

@@ -4,6 +4,8 @@
 
 use alloc::format;
 use core::fmt;
+use core::marker::PhantomData;
+use core::str::FromStr;
 
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, IgnoredAny, SeqAccess, VariantAccess as _, Visitor,
@@ -12,83 +14,104 @@ use serde::de::{
 use crate::codec::CodecError;
 use crate::format::{Format, is_buffered, may_be_untagged};
 
-/// Implements `Serialize` and `Deserialize` for a type with `Display`, `to_bytes` and `From` its bytes. The other arguments are the fields of a
-/// [`Reader`].
+/// Implements `Serialize` and `Deserialize`. `$encode` makes the text, and the literals are the constants of [`LongId`].
 macro_rules! text_or_bytes {
-    ($id:ty, $name:literal, $parse:expr, $digits:literal) => {
+    ($id:ty, $encode:expr, $name:literal, $digits:literal) => {
+        impl $crate::binary::LongId for $id {
+            const NAME: &'static str = $name;
+            const DIGITS: usize = $digits;
+        }
+
         impl serde::Serialize for $id {
+            #[inline]
             fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 if serializer.is_human_readable() {
-                    serializer.collect_str(self)
+                    serializer.serialize_str(&$encode(*self))
                 } else {
-                    serializer.serialize_bytes(&self.to_bytes())
+                    serializer.serialize_bytes(self.as_bytes())
                 }
             }
         }
 
         impl<'de> serde::Deserialize<'de> for $id {
+            #[inline]
             fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                let readable = deserializer.is_human_readable();
-                $crate::binary::Reader { name: $name, parse: $parse, digits: $digits, readable }
-                    .read(deserializer)
+                $crate::binary::read(deserializer)
             }
         }
     };
 }
 pub(crate) use text_or_bytes;
 
-/// Reads text, `N` bytes, or a sequence of `N` numbers.
-pub(crate) struct Reader<T, const N: usize> {
+/// A UUID, ULID or KSUID.
+pub(crate) trait LongId: FromStr<Err = CodecError> {
     /// For error messages.
-    pub(crate) name: &'static str,
-    pub(crate) parse: fn(&str) -> Result<T, CodecError>,
+    const NAME: &'static str;
     /// The length of a text that has only digits.
-    pub(crate) digits: usize,
-    pub(crate) readable: bool,
+    const DIGITS: usize;
 }
 
-impl<T: From<[u8; N]>, const N: usize> Reader<T, N> {
-    pub(crate) fn read<'de, D: Deserializer<'de>>(self, deserializer: D) -> Result<T, D::Error> {
-        match Format::of::<D::Error>() {
-            _ if may_be_untagged::<D>() => deserializer.deserialize_str(self),
-            Format::SelfDescribingBinary => deserializer.deserialize_any(self),
-            Format::Csv if is_buffered::<D>() => deserializer.deserialize_any(self),
-            _ if self.readable => deserializer.deserialize_str(self),
-            _ => deserializer.deserialize_bytes(self),
-        }
+#[inline]
+pub(crate) fn read<'de, D, T, const N: usize>(deserializer: D) -> Result<T, D::Error>
+where
+    D: Deserializer<'de>,
+    T: LongId + From<[u8; N]>,
+{
+    let readable = deserializer.is_human_readable();
+    let reader = Reader { readable, id: PhantomData };
+    match Format::of::<D::Error>() {
+        Format::SelfDescribingBinary if !may_be_untagged::<D>() => deserializer.deserialize_any(reader),
+        Format::Csv if is_buffered::<D>() => deserializer.deserialize_any(reader),
+        _ if readable || may_be_untagged::<D>() => deserializer.deserialize_str(reader),
+        _ => deserializer.deserialize_bytes(reader),
     }
 }
 
-impl<'de, T: From<[u8; N]>, const N: usize> DeserializeSeed<'de> for Reader<T, N> {
+/// Reads text, `N` bytes, or a sequence of `N` numbers.
+struct Reader<T, const N: usize> {
+    readable: bool,
+    id: PhantomData<T>,
+}
+
+impl<T: LongId + From<[u8; N]>, const N: usize> Reader<T, N> {
+    #[cold]
+    fn text_in_bytes<E: Error>(self, bytes: &[u8]) -> Result<T, E> {
+        let id = core::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
+        id.ok_or_else(|| E::invalid_length(bytes.len(), &self))
+    }
+}
+
+impl<'de, T: LongId + From<[u8; N]>, const N: usize> DeserializeSeed<'de> for Reader<T, N> {
     type Value = T;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<T, D::Error> {
-        self.read(deserializer)
+        read(deserializer)
     }
 }
 
-impl<'de, T: From<[u8; N]>, const N: usize> Visitor<'de> for Reader<T, N> {
+impl<'de, T: LongId + From<[u8; N]>, const N: usize> Visitor<'de> for Reader<T, N> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.readable {
-            write!(f, "{} as text, or as {N} bytes", self.name)
+            write!(f, "{} as text, or as {N} bytes", T::NAME)
         } else {
-            write!(f, "{N} bytes of {}", self.name)
+            write!(f, "{N} bytes of {}", T::NAME)
         }
     }
 
+    #[inline]
     fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
-        (self.parse)(text).map_err(E::custom)
+        text.parse().map_err(|error| E::custom(format_args!("not {}: {error}", T::NAME)))
     }
 
     /// Formats like postcard don't distinguish text from bytes.
+    #[inline]
     fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<T, E> {
-        if let Ok(octets) = <[u8; N]>::try_from(bytes) {
-            return Ok(octets.into());
+        match <[u8; N]>::try_from(bytes) {
+            Ok(octets) => Ok(octets.into()),
+            Err(_) => self.text_in_bytes(bytes),
         }
-        let id = core::str::from_utf8(bytes).ok().and_then(|text| (self.parse)(text).ok());
-        id.ok_or_else(|| E::invalid_length(bytes.len(), &self))
     }
 
     /// In a flattened field, csv has already taken a text of digits for a number, and dropped its leading zeros.
@@ -96,7 +119,7 @@ impl<'de, T: From<[u8; N]>, const N: usize> Visitor<'de> for Reader<T, N> {
         if Format::of::<E>() != Format::Csv {
             return Err(E::invalid_type(serde::de::Unexpected::Unsigned(number), &self));
         }
-        let text = format!("{number:0width$}", width = self.digits);
+        let text = format!("{number:0width$}", width = T::DIGITS);
         self.visit_str(&text)
     }
 

@@ -6,6 +6,9 @@ use crate::{Ksuid, Ulid, Uuid};
 
 type Error = Box<dyn core::error::Error + Send + Sync>;
 
+#[cfg(feature = "rusqlite")]
+const TEXT_COLUMN: &str = "the column has text: read a `String` and parse it, and bind `id.to_string()`";
+
 /// Stores a type as another one, which the driver already knows. `sqlx` and `rusqlite` name that type for each driver.
 macro_rules! column {
     ($type:ty $(where $parameter:ident: $bound:path)?, sqlx: $sqlx:ty, rusqlite: $rusqlite:ty) => {
@@ -60,6 +63,10 @@ macro_rules! column {
         #[cfg(feature = "rusqlite")]
         impl<$($parameter: $bound)?> rusqlite::types::FromSql for $type {
             fn column_result(value: rusqlite::types::ValueRef<'_>) -> rusqlite::types::FromSqlResult<Self> {
+                // Reading the text would hide that a parameter, which isn't text, matches none of these rows.
+                if let rusqlite::types::ValueRef::Text(_) = value {
+                    return Err(rusqlite::types::FromSqlError::Other(TEXT_COLUMN.into()));
+                }
                 Self::load(<$rusqlite>::column_result(value)?).map_err(rusqlite::types::FromSqlError::Other)
             }
         }

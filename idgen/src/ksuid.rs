@@ -69,19 +69,16 @@ impl From<RandomError> for KsuidError {
 ///   20 bytes in SQLite. A text column in MySQL needs the collation `ascii_bin`.
 /// - **serde.** Readable formats have the text, and binary ones the bytes. The default output of `svix-ksuid`
 ///   is read from both. Flattened csv rows have the same limits as for a [`Ulid`](crate::ulid::Ulid).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Ksuid {
-    seconds: u32,
-    payload: u128,
-}
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub struct Ksuid([u8; 20]);
 
 impl Ksuid {
     /// The first second of a KSUID, counted from 1970.
     pub const EPOCH_SECONDS: u64 = 1_400_000_000;
     /// The smallest KSUID.
-    pub const NIL: Self = Self { seconds: 0, payload: 0 };
+    pub const NIL: Self = Self([0; 20]);
     /// The greatest KSUID.
-    pub const MAX: Self = Self { seconds: u32::MAX, payload: u128::MAX };
+    pub const MAX: Self = Self([u8::MAX; 20]);
 
     /// Makes an id from the time of a clock and 128 random bits.
     ///
@@ -100,48 +97,40 @@ impl Ksuid {
     #[inline]
     pub fn at(time: Duration, payload: u128) -> Result<Self, KsuidError> {
         let seconds = time.as_secs().checked_sub(Self::EPOCH_SECONDS).ok_or(KsuidError::Time)?;
-        Ok(Self { seconds: u32::try_from(seconds).map_err(|_| KsuidError::Time)?, payload })
+        Ok(Self::from_parts(u32::try_from(seconds).map_err(|_| KsuidError::Time)?, payload))
     }
 
     /// Makes an id from seconds since [`Self::EPOCH_SECONDS`] and a payload.
+    #[inline]
     pub const fn from_parts(seconds: u32, payload: u128) -> Self {
-        Self { seconds, payload }
+        let mut bytes = [0; 20];
+        let (front, back) = bytes.split_at_mut(4);
+        front.copy_from_slice(&seconds.to_be_bytes());
+        back.copy_from_slice(&payload.to_be_bytes());
+        Self(bytes)
     }
 
     /// Seconds since [`Self::EPOCH_SECONDS`].
+    #[inline]
     pub const fn seconds(self) -> u32 {
-        self.seconds
+        self.number().0
     }
 
     /// The time since 1970.
     pub const fn time(self) -> Duration {
-        Duration::from_secs(self.seconds as u64 + Self::EPOCH_SECONDS)
+        Duration::from_secs(self.seconds() as u64 + Self::EPOCH_SECONDS)
     }
 
     /// The payload, which is random in most ids.
+    #[inline]
     pub const fn payload(self) -> u128 {
-        self.payload
-    }
-
-    /// From 20 bytes, the most significant first.
-    pub const fn from_bytes(bytes: [u8; 20]) -> Self {
-        let [a, b, c, d, payload @ ..] = bytes;
-        Self { seconds: u32::from_be_bytes([a, b, c, d]), payload: u128::from_be_bytes(payload) }
-    }
-
-    /// As 20 bytes, the most significant first.
-    pub fn to_bytes(self) -> [u8; 20] {
-        let mut bytes = [0; 20];
-        let (seconds, payload) = bytes.split_at_mut(4);
-        seconds.copy_from_slice(&self.seconds.to_be_bytes());
-        payload.copy_from_slice(&self.payload.to_be_bytes());
-        bytes
+        self.number().1
     }
 
     /// The text: 27 characters.
     #[inline]
     pub fn encode(self) -> Text<27> {
-        encode_base62_160((self.seconds, self.payload))
+        encode_base62_160(self.number())
     }
 
     /// Reads 27 characters.
@@ -151,19 +140,14 @@ impl Ksuid {
     #[inline]
     pub fn decode(text: &str) -> Result<Self, CodecError> {
         let (seconds, payload) = decode_base62_160(text)?;
-        Ok(Self { seconds, payload })
+        Ok(Self::from_parts(seconds, payload))
     }
-}
 
-impl fmt::Display for Ksuid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.encode(), f)
-    }
-}
-
-impl fmt::Debug for Ksuid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Ksuid({self})")
+    /// The seconds and the payload.
+    #[inline]
+    const fn number(self) -> (u32, u128) {
+        let [a, b, c, d, payload @ ..] = self.0;
+        (u32::from_be_bytes([a, b, c, d]), u128::from_be_bytes(payload))
     }
 }
 
@@ -171,22 +155,12 @@ impl fmt::Debug for Ksuid {
 impl FromStr for Ksuid {
     type Err = CodecError;
 
+    #[inline]
     fn from_str(text: &str) -> Result<Self, CodecError> {
         Self::decode(text)
     }
 }
 
-impl From<[u8; 20]> for Ksuid {
-    fn from(bytes: [u8; 20]) -> Self {
-        Self::from_bytes(bytes)
-    }
-}
-
-impl From<Ksuid> for [u8; 20] {
-    fn from(id: Ksuid) -> Self {
-        id.to_bytes()
-    }
-}
-
+crate::bits::bytes!(Ksuid, 20, Ksuid::encode);
 #[cfg(feature = "serde")]
-crate::binary::text_or_bytes!(Ksuid, "a KSUID", Ksuid::decode, 27);
+crate::binary::text_or_bytes!(Ksuid, Ksuid::encode, "a KSUID", 27);

@@ -118,14 +118,15 @@ pub enum OverflowPolicy {
 ///   `ulid` is read from both. Under `#[serde(flatten)]`, csv guesses the type of each cell, so a text that
 ///   looks like a float, or like an integer of more than 64 bits, is an error. In an untagged enum or a
 ///   flattened map of csv, so is any text that has only digits, such as that of [`Ulid::NIL`].
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Ulid(u128);
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub struct Ulid([u8; 16]);
 
 impl Ulid {
     /// The smallest ULID.
-    pub const NIL: Self = Self(0);
+    #[doc(alias = "nil")]
+    pub const NIL: Self = Self([0; 16]);
     /// The greatest ULID.
-    pub const MAX: Self = Self(u128::MAX);
+    pub const MAX: Self = Self([u8::MAX; 16]);
 
     /// Makes an id from milliseconds since 1970, which must fit into 48 bits, and 80 random bits.
     ///
@@ -138,13 +139,14 @@ impl Ulid {
         if random > RANDOM_MASK {
             return Err(UlidError::RandomOverflow);
         }
-        Ok(Self((unix_ms as u128) << RANDOM_BITS | random))
+        Ok(Self::from_u128((unix_ms as u128) << RANDOM_BITS | random))
     }
 
     /// Makes a random id at a time since 1970. It has no particular order among ids of the same millisecond.
     ///
     /// # Errors
     /// [`UlidError::TimeOverflow`], [`UlidError::Random`].
+    #[doc(alias = "from_datetime")]
     pub fn random_at(time: Duration, random: &impl Random) -> Result<Self, UlidError> {
         let unix_ms = u64::try_from(time.as_millis()).map_err(|_| UlidError::TimeOverflow)?;
         Self::from_parts(unix_ms, random.next_u128()? & RANDOM_MASK)
@@ -154,7 +156,7 @@ impl Ulid {
     #[cfg(any(feature = "std", feature = "generators"))]
     #[inline]
     pub(crate) fn at_position(position: u64, random: u64) -> Self {
-        Self(u128::from(position) << 64 | u128::from(random))
+        Self::from_u128(u128::from(position) << 64 | u128::from(random))
     }
 
     /// The next id of the same millisecond, according to the specification: adds one to the random part.
@@ -162,28 +164,34 @@ impl Ulid {
     /// # Errors
     /// [`UlidError::Overflow`] if there is none.
     pub const fn increment(self) -> Result<Self, UlidError> {
-        if self.random() == RANDOM_MASK { Err(UlidError::Overflow) } else { Ok(Self(self.0 + 1)) }
+        if self.random() == RANDOM_MASK {
+            Err(UlidError::Overflow)
+        } else {
+            Ok(Self::from_u128(self.as_u128() + 1))
+        }
     }
 
     /// Milliseconds since 1970.
+    #[doc(alias = "timestamp_ms")]
     pub const fn unix_ms(self) -> u64 {
-        (self.0 >> RANDOM_BITS) as u64
+        (self.as_u128() >> RANDOM_BITS) as u64
     }
 
     /// The time since 1970.
+    #[doc(alias = "datetime")]
     pub const fn time(self) -> Duration {
         Duration::from_millis(self.unix_ms())
     }
 
     /// The random part, 80 bits.
     pub const fn random(self) -> u128 {
-        self.0 & RANDOM_MASK
+        self.as_u128() & RANDOM_MASK
     }
 
     /// The text: 26 characters.
     #[inline]
     pub fn encode(self) -> Text<26> {
-        Crockford::encode_u128(self.0)
+        Crockford::encode_u128(self.as_u128())
     }
 
     /// Reads 26 characters in upper or lower case. Rejects letters that look like digits; see
@@ -192,8 +200,9 @@ impl Ulid {
     /// # Errors
     /// Any [`CodecError`]. Text above `7ZZZZZZZZZZZZZZZZZZZZZZZZZ` is a [`CodecError::Overflow`].
     #[inline]
+    #[doc(alias = "from_string")]
     pub fn decode(text: &str) -> Result<Self, CodecError> {
-        Crockford::decode_u128(text).map(Self)
+        Crockford::decode_u128(text).map(Self::from_u128)
     }
 
     /// Like [`decode`](Self::decode), but `I` and `L` can stand for 1, and `O` for 0. Use it for text that people type.
@@ -201,19 +210,7 @@ impl Ulid {
     /// # Errors
     /// Any [`CodecError`].
     pub fn decode_with_aliases(text: &str) -> Result<Self, CodecError> {
-        Crockford::decode_u128_with_aliases(text).map(Self)
-    }
-}
-
-impl fmt::Display for Ulid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.encode(), f)
-    }
-}
-
-impl fmt::Debug for Ulid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Ulid({self})")
+        Crockford::decode_u128_with_aliases(text).map(Self::from_u128)
     }
 }
 
@@ -221,6 +218,7 @@ impl fmt::Debug for Ulid {
 impl FromStr for Ulid {
     type Err = CodecError;
 
+    #[inline]
     fn from_str(text: &str) -> Result<Self, CodecError> {
         Self::decode(text)
     }
@@ -229,16 +227,17 @@ impl FromStr for Ulid {
 /// The same 128 bits. The result usually has no valid version.
 impl From<Ulid> for Uuid {
     fn from(id: Ulid) -> Self {
-        Self::from_u128(id.0)
+        Self::from_bytes(id.0)
     }
 }
 
 impl From<Uuid> for Ulid {
     fn from(id: Uuid) -> Self {
-        Self(id.as_u128())
+        Self(id.to_bytes())
     }
 }
 
+crate::bits::bytes!(Ulid, 16, Ulid::encode);
 crate::bits::bits!(Ulid);
 #[cfg(feature = "serde")]
-crate::binary::text_or_bytes!(Ulid, "a ULID", Ulid::decode, 26);
+crate::binary::text_or_bytes!(Ulid, Ulid::encode, "a ULID", 26);

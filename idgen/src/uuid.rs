@@ -63,20 +63,17 @@ use crate::random::{Random, RandomError};
 ///   bytes in SQLite. Both sort like the ids in every collation. `sqlx-postgres` adds arrays, as in
 ///   `WHERE id = ANY($1)`. For a text column, bind `id.to_string()` and parse what you read.
 /// - **serde.** Readable formats have the text, and binary ones the bytes. The default output of the crate
-///   `uuid` is read from both, and so are all forms of [`parse_any`](Self::parse_any).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Uuid(u128);
+///   `uuid` is read from both, and so are all forms of [`parse_str`](Self::parse_str).
+/// - **Other libraries.** With the feature `uuid`, `into()` converts to and from `uuid::Uuid`, which has the same bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub struct Uuid([u8; 16]);
 
 impl Uuid {
     /// All bits are zero (section 5.9).
-    pub const NIL: Self = Self(0);
+    #[doc(alias = "nil")]
+    pub const NIL: Self = Self([0; 16]);
     /// All bits are one (section 5.10).
-    pub const MAX: Self = Self(u128::MAX);
-
-    /// Whether it is [`NIL`](Self::NIL).
-    pub const fn is_nil(self) -> bool {
-        self.0 == 0
-    }
+    pub const MAX: Self = Self([u8::MAX; 16]);
 
     /// Makes a random id (section 5.4) with 122 random bits.
     ///
@@ -94,6 +91,7 @@ impl Uuid {
     }
 }
 
+crate::bits::bytes!(Uuid, 16, Uuid::to_hyphenated);
 crate::bits::bits!(Uuid);
 #[cfg(feature = "serde")]
-crate::binary::text_or_bytes!(Uuid, "a UUID", Uuid::parse_any, 32);
+crate::binary::text_or_bytes!(Uuid, Uuid::to_hyphenated, "a UUID", 32);

@@ -6,9 +6,9 @@
 
 /// Reads upper and lower case. `None` if a byte is no digit.
 #[inline]
-pub(crate) fn decode(digits: &[u8; 32]) -> Option<u128> {
+pub(crate) fn decode(digits: &[u8; 32]) -> Option<[u8; 16]> {
     let mut bytes = [0; 16];
-    pack(digits, &mut bytes).then(|| u128::from_be_bytes(bytes))
+    pack(digits, &mut bytes).then_some(bytes)
 }
 
 /// Returns whether all digits are valid.
@@ -40,7 +40,7 @@ mod tests {
             let mut digits = *Hex::encode_u128(number).as_bytes();
             digits[place] = byte;
             let expected = core::str::from_utf8(&digits).ok().and_then(|text| Hex::decode_u128(text).ok());
-            assert_eq!(decode(&digits), expected, "{byte:#x} at {place}");
+            assert_eq!(decode(&digits), expected.map(u128::to_be_bytes), "{byte:#x} at {place}");
         }
     }
 }

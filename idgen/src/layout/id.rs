@@ -223,13 +223,17 @@ impl<L: Layout> fmt::Debug for Id<L> {
 impl<L: Layout> FromStr for Id<L> {
     type Err = IdError;
 
+    #[inline]
     fn from_str(text: &str) -> Result<Self, IdError> {
-        let canonical = text == "0" || !text.starts_with(['0', '+']);
-        if !canonical || text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        if text.starts_with(['0', '+']) && text != "0" {
             return Err(IdError::Text);
         }
-        // There are only digits, so the number must be too large.
-        let id = text.parse().map_err(|_| IdError::TooWide { layout: L::NAME, bits: L::BITS })?;
-        Self::from_u64(id)
+        match text.parse() {
+            Ok(id) => Self::from_u64(id),
+            Err(_) if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) => {
+                Err(IdError::Text)
+            }
+            Err(_) => Err(IdError::TooWide { layout: L::NAME, bits: L::BITS }),
+        }
     }
 }

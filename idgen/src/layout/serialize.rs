@@ -22,7 +22,7 @@ const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
 impl<L: Layout> Serialize for Id<L> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
-            serializer.collect_str(self)
+            serializer.serialize_str(self.as_u64().format_into(&mut fmt::NumBuffer::new()))
         } else {
             (self.as_u64(),).serialize(serializer)
         }
@@ -31,6 +31,7 @@ impl<L: Layout> Serialize for Id<L> {
 
 /// Formats for people may contain a string, or a number. In JSON, the number must be below 2⁵³.
 impl<'de, L: Layout> Deserialize<'de> for Id<L> {
+    #[inline]
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match Format::of::<D::Error>() {
             // The first release wrote bare numbers, and only this call reads both forms.
@@ -109,6 +110,7 @@ impl<'de, L: Layout> Visitor<'de> for Either<L> {
         self.visit_u64(Id::<L>::try_from(id).map_err(E::custom)?.as_u64())
     }
 
+    #[inline]
     fn visit_seq<A: SeqAccess<'de>>(self, mut tuple: A) -> Result<Id<L>, A::Error> {
         let id = tuple.next_element()?.ok_or_else(|| A::Error::invalid_length(0, &self))?;
         if tuple.next_element::<u64>()?.is_some() {

@@ -147,12 +147,12 @@ impl Uuid {
     #[inline]
     pub(super) const fn with_version(bits: u128, version: u8) -> Self {
         let cleared = bits & !(0xf << VERSION_SHIFT | 0b11 << VARIANT_SHIFT);
-        Self(cleared | (version as u128) << VERSION_SHIFT | 0b10 << VARIANT_SHIFT)
+        Self::from_u128(cleared | (version as u128) << VERSION_SHIFT | 0b10 << VARIANT_SHIFT)
     }
 
     /// The variant (section 4.1, table 1).
     pub const fn variant(self) -> Variant {
-        match self.0 >> 61 & 0b111 {
+        match self.as_u128() >> 61 & 0b111 {
             0b000..=0b011 => Variant::Ncs,
             0b100 | 0b101 => Variant::Rfc,
             0b110 => Variant::Microsoft,
@@ -161,9 +161,10 @@ impl Uuid {
     }
 
     /// The version (section 4.2), which only exists in the RFC's variant. It may be one that is not defined yet.
+    #[doc(alias = "get_version", alias = "get_version_num")]
     pub const fn version(self) -> Option<u8> {
         match self.variant() {
-            Variant::Rfc => Some((self.0 >> VERSION_SHIFT & 0xf) as u8),
+            Variant::Rfc => Some((self.as_u128() >> VERSION_SHIFT & 0xf) as u8),
             _ => None,
         }
     }
@@ -184,6 +185,7 @@ impl Uuid {
     }
 
     /// The time since 1970, in versions 1, 6 and 7. `None` for times before 1970.
+    #[doc(alias = "get_timestamp")]
     pub fn time(self) -> Option<Duration> {
         if let Some(ms) = self.unix_ms() {
             return Some(Duration::from_millis(ms));
@@ -195,12 +197,12 @@ impl Uuid {
 
     /// The clock sequence in versions 1 and 6. It has 14 bits.
     pub fn clock_sequence(self) -> Option<u16> {
-        matches!(self.version()?, 1 | 6).then(|| (self.0 >> 48 & 0x3fff) as u16)
+        matches!(self.version()?, 1 | 6).then(|| (self.as_u128() >> 48 & 0x3fff) as u16)
     }
 
     /// The node in versions 1 and 6.
     pub fn node(self) -> Option<Node> {
-        matches!(self.version()?, 1 | 6).then(|| Node::from_u64((self.0 & 0xffff_ffff_ffff) as u64))
+        matches!(self.version()?, 1 | 6).then(|| Node::from_u64((self.as_u128() & 0xffff_ffff_ffff) as u64))
     }
 
     /// Converts version 1 to version 6, which sorts by time. `None` for other versions.
@@ -214,7 +216,7 @@ impl Uuid {
     }
 
     const fn front(self) -> u64 {
-        (self.0 >> 64) as u64
+        (self.as_u128() >> 64) as u64
     }
 }
 

@@ -3,13 +3,15 @@
 use super::Uuid;
 
 impl From<::uuid::Uuid> for Uuid {
+    #[inline]
     fn from(id: ::uuid::Uuid) -> Self {
-        Self::from_u128(id.as_u128())
+        Self::from_bytes(id.into_bytes())
     }
 }
 
 impl From<Uuid> for ::uuid::Uuid {
+    #[inline]
     fn from(id: Uuid) -> Self {
-        Self::from_u128(id.as_u128())
+        Self::from_bytes(id.to_bytes())
     }
 }

@@ -14,6 +14,7 @@ const URN: &str = "urn:uuid:";
 impl Uuid {
     /// `xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx`, in lower case (section 4).
     #[inline]
+    #[doc(alias = "hyphenated")]
     pub fn to_hyphenated(self) -> Text<36> {
         const HYPHEN: u64 = b'-' as u64;
         let [a, b, c, d, ..] = Hex::words_u128(self.as_u128());
@@ -30,11 +31,13 @@ impl Uuid {
     }
 
     /// 32 digits without hyphens, in lower case.
+    #[doc(alias = "simple")]
     pub fn to_simple(self) -> Text<32> {
         Hex::encode_u128(self.as_u128())
     }
 
     /// The standard form after `urn:uuid:`.
+    #[doc(alias = "urn")]
     pub fn to_urn(self) -> Text<45> {
         let mut text = [0; 45];
         let (prefix, rest) = text.split_at_mut(URN.len());
@@ -44,6 +47,7 @@ impl Uuid {
     }
 
     /// The standard form in braces.
+    #[doc(alias = "braced")]
     pub fn to_braced(self) -> Text<38> {
         let mut text = [b'{'; 38];
         let [_, middle @ .., last] = &mut text;
@@ -52,17 +56,19 @@ impl Uuid {
         Text::from_ascii(text)
     }
 
-    /// Reads any of the four forms: with hyphens, without them, in braces, or as a URN. So does serde.
+    /// Reads any of the four forms: with hyphens, without them, in braces, or as a URN. So do `FromStr` and serde.
     ///
     /// ```
     /// # use synod_idgen::Uuid;
     /// let id = Uuid::now_v7();
-    /// assert_eq!(Uuid::parse_any(&id.to_simple()), Ok(id));
+    /// assert_eq!(Uuid::parse_str(&id.to_simple()), Ok(id));
     /// ```
     ///
     /// # Errors
     /// Like [`parse_hyphenated`](Self::parse_hyphenated).
-    pub fn parse_any(text: &str) -> Result<Self, CodecError> {
+    #[inline]
+    #[doc(alias = "try_parse")]
+    pub fn parse_str(text: &str) -> Result<Self, CodecError> {
         match text.len() {
             32 => Self::parse_simple(text),
             38 => Self::parse_braced(text),
@@ -89,7 +95,7 @@ impl Uuid {
         }
         let hyphens = HYPHENS.iter().all(|at| bytes.get(*at) == Some(&b'-'));
         match nibbles::decode(&digits).filter(|_| hyphens) {
-            Some(number) => Ok(Self(number)),
+            Some(bytes) => Ok(Self(bytes)),
             None => Err(first_wrong(text)),
         }
     }
@@ -99,9 +105,9 @@ impl Uuid {
     /// # Errors
     /// [`CodecError::Length`] or [`CodecError::Symbol`].
     pub fn parse_simple(text: &str) -> Result<Self, CodecError> {
-        let number = text.as_bytes().try_into().ok().and_then(nibbles::decode);
+        let bytes = text.as_bytes().try_into().ok().and_then(nibbles::decode);
         // The slower decoder finds out what is wrong.
-        number.map_or_else(|| Hex::decode_u128(text), Ok).map(Self)
+        bytes.map_or_else(|| Hex::decode_u128(text).map(Self::from_u128), |bytes| Ok(Self(bytes)))
     }
 
     /// Reads `urn:uuid:` and the standard form, both in upper or lower case (RFC 8141 section 3.1).
@@ -131,25 +137,63 @@ impl Uuid {
     }
 }
 
-/// The standard form with hyphens.
-impl fmt::Display for Uuid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.to_hyphenated(), f)
+/// Makes a [`Uuid`] from its standard form, and checks that text at compile time.
+///
+/// ```
+/// use synod_idgen::{Uuid, uuid};
+///
+/// const TENANT: Uuid = uuid!("550e8400-e29b-41d4-a716-446655440000");
+/// assert_eq!(format!("{TENANT:X}"), "550E8400-E29B-41D4-A716-446655440000");
+/// ```
+///
+/// ```compile_fail
+/// let id = synod_idgen::uuid!("550e8400-e29b-41d4-a716-44665544000g");
+/// ```
+#[macro_export]
+macro_rules! uuid {
+    ($text:expr) => {
+        const { $crate::Uuid::from_literal($text).expect("not a UUID in its standard form") }
+    };
+}
+
+impl Uuid {
+    /// For [`uuid!`](crate::uuid!). The fast parser can't run at compile time.
+    #[doc(hidden)]
+    pub const fn from_literal(text: &str) -> Option<Self> {
+        let (mut rest, mut position, mut bits) = (text.as_bytes(), 0_usize, 0);
+        while let [symbol, later @ ..] = rest {
+            match ((*symbol as char).to_digit(16), matches!(position, 8 | 13 | 18 | 23)) {
+                (Some(digit), false) => bits = bits << 4 | digit as u128,
+                (None, true) if *symbol == b'-' => {}
+                _ => return None,
+            }
+            (rest, position) = (later, position + 1);
+        }
+        if position == 36 { Some(Self::from_u128(bits)) } else { None }
     }
 }
 
-impl fmt::Debug for Uuid {
+/// The standard form, like `Display`.
+impl fmt::LowerHex for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Uuid({self})")
+        fmt::Display::fmt(self, f)
     }
 }
 
-/// Only reads the standard form with hyphens. [`Uuid::parse_any`] reads the other forms too.
+/// The standard form in upper case.
+impl fmt::UpperHex for Uuid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&Text::from_ascii(self.to_hyphenated().as_bytes().map(|it| it.to_ascii_uppercase())))
+    }
+}
+
+/// Like [`Uuid::parse_str`].
 impl FromStr for Uuid {
     type Err = CodecError;
 
+    #[inline]
     fn from_str(text: &str) -> Result<Self, CodecError> {
-        Self::parse_hyphenated(text)
+        Self::parse_str(text)
     }
 }
 

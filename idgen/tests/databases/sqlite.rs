@@ -43,7 +43,7 @@ fn values_that_do_not_fit_are_errors() {
         (error::<SnowflakeId>(-1), "negative"),
         (error::<Uuid>([0; 15]), "expected 16 bytes, but the column has 15"),
         (error::<NodeTimestamp>([0; 8]), "expected 16 bytes, but the column has 8"),
-        (error::<Ksuid>(Ksuid::MAX.to_string()), "Invalid column type Text"),
+        (error::<Ksuid>(Ksuid::MAX.to_string()), "read a `String` and parse it"),
         (error::<i64>(Id::<Discord>::from_u64(1 << 63).unwrap()), "too large for a BIGINT"),
     ] {
         assert!(error.to_string().contains(words), "{error}");

@@ -79,3 +79,26 @@ fn ids_can_be_converted_to_database_columns_and_back() {
     let id = Uuid::from_u128(3);
     assert_eq!(Uuid::from(<[u8; 16]>::from(id)), id);
 }
+
+#[test]
+fn long_ids_take_no_more_room_than_their_bytes() {
+    assert_eq!([size_of::<Option<Uuid>>(), size_of::<Option<Ulid>>(), size_of::<Ksuid>()], [17, 17, 20]);
+}
+
+#[test]
+fn a_uuid_offers_what_users_of_the_crate_uuid_call() {
+    const TEXT: &str = "550e8400-e29b-41d4-a716-4466554400ff";
+    let (ours, theirs) = (synod_idgen::uuid!(TEXT), ::uuid::Uuid::parse_str(TEXT).unwrap());
+    assert_eq!(format!("{ours:x} {ours:X}"), format!("{theirs:x} {theirs:X}"));
+    assert_eq!((ours.as_bytes(), String::from(ours)), (theirs.as_bytes(), TEXT.to_owned()));
+    assert_eq!(Uuid::try_from(&theirs.as_bytes()[..]).unwrap(), ours);
+    assert!(Uuid::try_from(&theirs.as_bytes()[1..]).is_err());
+    for form in [theirs.simple().to_string(), theirs.braced().to_string(), theirs.urn().to_string()] {
+        assert_eq!(form.parse(), Ok(ours));
+    }
+    for wrong in [&TEXT[1..], &format!("{TEXT}0"), &TEXT.replace('-', "0"), &TEXT.replace('f', "-")] {
+        assert_eq!(Uuid::from_literal(wrong), None, "{wrong}");
+    }
+    let error = serde_json::from_str::<Uuid>("\"550e\"").unwrap_err().to_string();
+    assert!(error.starts_with("not a UUID: expected 36 characters"), "{error}");
+}

@@ -80,7 +80,7 @@ fn numbers(text: &str) {
 }
 
 fn ids(text: &str) {
-    if let Ok(id) = text.parse::<Uuid>() {
+    if let Ok(id) = Uuid::parse_hyphenated(text) {
         assert_same(text, &id.to_string(), true);
     }
     for (decoded, length) in [

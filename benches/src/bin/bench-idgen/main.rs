@@ -1,10 +1,11 @@
-//! Ids: what it costs to make one, and to convert it to text and back.
+//! Ids: what it costs to make one, and to convert, hash and sort it.
 //!
 //! Peers are used as their documentation shows. A peer that needs `&mut` is behind a mutex where two threads share it.
 
 mod snowflake;
 mod sortable;
 mod text;
+mod values;
 
 use clap::Parser;
 use synod_benches::measure::Effort;
@@ -26,6 +27,7 @@ fn main() -> anyhow::Result<()> {
     if !random {
         snowflake::steady(effort)?;
         groups.extend([snowflake::bursts, snowflake::borrowed, text::ulids, text::ksuids, text::uuids]);
+        groups.extend([values::uuids, values::ulids, values::snowflakes]);
     }
     micro::run(effort, |criterion| {
         groups.iter().for_each(|group| group(criterion));
