@@ -6,6 +6,13 @@
 
 use core::any::type_name;
 
+/// Whether a type is from one of these packages. The compiler evaluates such comparisons of constants, but not a search for `::`.
+macro_rules! is_from {
+    ($type:ty, $($package:literal),+) => {
+        $(type_name::<$type>().starts_with(concat!($package, "::")))||+
+    };
+}
+
 /// A family of formats.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -23,17 +30,18 @@ pub(crate) enum Format {
 
 impl Format {
     /// The format of the decoder with this error type.
+    #[inline]
     pub(crate) fn of<E>() -> Self {
-        match package::<E>() {
-            "ciborium" | "cbor4ii" | "minicbor_serde" | "serde_cbor" | "rmp_serde" | "rmpv" => {
-                Self::SelfDescribingBinary
-            }
-            "csv" | "csv_async" => Self::Csv,
-            "toml" | "toml_edit" | "serde_yaml" | "serde_yaml_ng" | "serde_norway" | "ron" => {
-                Self::Configuration
-            }
-            "quick_xml" => Self::Xml,
-            _ => Self::Other,
+        if is_from!(E, "ciborium", "cbor4ii", "minicbor_serde", "serde_cbor", "rmp_serde", "rmpv") {
+            Self::SelfDescribingBinary
+        } else if is_from!(E, "csv", "csv_async") {
+            Self::Csv
+        } else if is_from!(E, "toml", "toml_edit", "serde_yaml", "serde_yaml_ng", "serde_norway", "ron") {
+            Self::Configuration
+        } else if is_from!(E, "quick_xml") {
+            Self::Xml
+        } else {
+            Self::Other
         }
     }
 
@@ -41,8 +49,4 @@ impl Format {
     pub(crate) fn may_round(self) -> bool {
         self == Self::Other
     }
-}
-
-fn package<T>() -> &'static str {
-    type_name::<T>().split("::").next().unwrap_or_default()
 }

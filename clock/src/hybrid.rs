@@ -48,6 +48,8 @@
 //! If you raise `max_offset` above 1 s, a remote stamp can raise the ceiling. After a crash, the clock is
 //! then as far ahead as that peer was.
 
+#[cfg(feature = "std")]
+mod builder;
 pub(crate) mod civil;
 mod clock;
 mod error;
@@ -62,6 +64,8 @@ pub(crate) mod text;
 mod threads;
 mod timestamp;
 
+#[cfg(feature = "std")]
+pub use builder::Builder;
 pub use clock::{HybridClock, Observed};
 pub use error::{Direction, HybridError};
 pub use node::NodeTimestamp;

@@ -85,6 +85,8 @@ pub mod smear;
 #[cfg(feature = "std")]
 pub mod source;
 mod sync;
+#[cfg(feature = "std")]
+mod system_time;
 mod unix;
 pub mod vector;
 

@@ -6,7 +6,6 @@
 //!
 //! For fields, use `#[serde(with = "crate::number")]`.
 
-use alloc::string::ToString;
 use core::fmt;
 use core::marker::PhantomData;
 use core::str::FromStr;
@@ -22,21 +21,36 @@ pub(crate) struct Number<T>(pub(crate) T);
 
 /// The 64-bit integers.
 pub(crate) trait Whole:
-    Copy + ToString + FromStr<Err: fmt::Display> + TryFrom<u64> + TryFrom<i64> + Serialize
+    Copy + FromStr<Err: fmt::Display> + TryFrom<u64> + TryFrom<i64> + Serialize
 {
+    /// Serializes it as a string, without an allocation.
+    fn serialize_text<S: Serializer>(self, serializer: S) -> Result<S::Ok, S::Error>;
 }
 
-impl Whole for u64 {}
-impl Whole for i64 {}
+impl Whole for u64 {
+    #[inline]
+    fn serialize_text<S: Serializer>(self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.format_into(&mut fmt::NumBuffer::new()))
+    }
+}
 
+impl Whole for i64 {
+    #[inline]
+    fn serialize_text<S: Serializer>(self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.format_into(&mut fmt::NumBuffer::new()))
+    }
+}
+
+#[inline]
 pub(crate) fn serialize<T: Whole, S: Serializer>(number: &T, serializer: S) -> Result<S::Ok, S::Error> {
     if serializer.is_human_readable() {
-        serializer.serialize_str(&number.to_string())
+        number.serialize_text(serializer)
     } else {
         (number,).serialize(serializer)
     }
 }
 
+#[inline]
 pub(crate) fn deserialize<'de, T, D>(deserializer: D) -> Result<T, D::Error>
 where
     T: Whole + Deserialize<'de>,
@@ -46,6 +60,7 @@ where
 }
 
 /// Asks for a string, a number or a tuple of one number, with the call that the format supports.
+#[inline]
 pub(crate) fn visit<'de, D: Deserializer<'de>, V: Visitor<'de>>(
     deserializer: D,
     visitor: V,
@@ -60,18 +75,21 @@ pub(crate) fn visit<'de, D: Deserializer<'de>, V: Visitor<'de>>(
 }
 
 impl<T: Whole> Serialize for Number<T> {
+    #[inline]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serialize(&self.0, serializer)
     }
 }
 
 impl<'de, T: Whole + Deserialize<'de>> Deserialize<'de> for Number<T> {
+    #[inline]
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserialize(deserializer).map(Self)
     }
 }
 
 /// Reads a tuple of one number.
+#[inline]
 pub(crate) fn only_element<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(mut tuple: A) -> Result<T, A::Error> {
     let number = tuple.next_element()?.ok_or_else(|| A::Error::invalid_length(0, &"one number"))?;
     match tuple.next_element::<T>()? {
@@ -109,10 +127,12 @@ impl<'de, T: Whole + Deserialize<'de>> Visitor<'de> for NumberOrText<T> {
         T::try_from(value).map_err(|_| E::custom("the number is out of range"))
     }
 
+    #[inline]
     fn visit_seq<A: SeqAccess<'de>>(self, tuple: A) -> Result<T, A::Error> {
         only_element(tuple)
     }
 
+    #[inline]
     fn visit_str<E: Error>(self, value: &str) -> Result<T, E> {
         value.parse().map_err(E::custom)
     }
@@ -138,5 +158,23 @@ pub(crate) mod option {
         D: Deserializer<'de>,
     {
         Ok(Option::<Number<T>>::deserialize(deserializer)?.map(|number| number.0))
+    }
+}
+
+/// For a list of counters, use `#[serde(with = "crate::number::list")]`.
+pub(crate) mod list {
+    use alloc::boxed::Box;
+    use alloc::vec::Vec;
+
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    use super::Number;
+
+    pub(crate) fn serialize<S: Serializer>(numbers: &[u64], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(numbers.iter().copied().map(Number))
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<[u64]>, D::Error> {
+        Ok(Vec::<Number<u64>>::deserialize(deserializer)?.into_iter().map(|number| number.0).collect())
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::UnixTime;
 use crate::hybrid::civil::Date;
-use crate::hybrid::text::{day_seconds, nanos, number, split};
+use crate::hybrid::text::{date, day_seconds, fraction};
 
 const SECONDS_PER_DAY: i64 = 86_400;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
@@ -37,19 +37,21 @@ fn date_and_time(text: &str) -> Option<i64> {
     let (date, rest) = text.split_once([' ', 'T']).unwrap_or((text, "00:00"));
     let (time, zone) = rest.split_at_checked(rest.find(['Z', '+', '-']).unwrap_or(rest.len()))?;
     let time = time.trim_end_matches(' ');
-    let (second, fraction) = match time.split_once('.') {
-        Some((time, fraction)) => (day_seconds(time).ok()?, nanos(fraction).ok()?),
+    let (second, nanos) = match time.split_once('.') {
+        Some((time, digits)) => {
+            let (nanos, []) = fraction(digits.as_bytes()).ok()? else { return None };
+            (day_seconds(time.as_bytes()).ok()?, nanos)
+        }
         None => (padded(time, &["", ":00"])?, 0),
     };
     let seconds = i128::from(days(date)? * SECONDS_PER_DAY) + i128::from(second) - offset_seconds(zone)?;
-    (seconds * i128::from(NANOS_PER_SECOND) + i128::from(fraction)).try_into().ok()
+    (seconds * i128::from(NANOS_PER_SECOND) + i128::from(nanos)).try_into().ok()
 }
 
 /// Days since 1970.
 fn days(text: &str) -> Option<i64> {
-    let parts = split(text, '-').filter(|parts| parts.map(str::len) == [4, 2, 2])?;
-    let [year, month, day] = parts.map(number);
-    let days = Date { year: year? + SHIFT_YEARS, month: month?, day: day? }.days()?;
+    let (date @ Date { year: ..10_000, .. }, []) = date(text.as_bytes())? else { return None };
+    let days = Date { year: date.year + SHIFT_YEARS, ..date }.days()?;
     Some(i64::try_from(days).ok()? - SHIFT_DAYS)
 }
 
@@ -65,5 +67,5 @@ fn offset_seconds(zone: &str) -> Option<i128> {
 
 /// The seconds of `HH:MM:SS`, of which the text may lack one of these endings.
 fn padded(text: &str, endings: &[&str]) -> Option<u64> {
-    endings.iter().find_map(|ending| day_seconds(&format!("{text}{ending}")).ok())
+    endings.iter().find_map(|ending| day_seconds(format!("{text}{ending}").as_bytes()).ok())
 }

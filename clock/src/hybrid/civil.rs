@@ -14,6 +14,7 @@ pub(crate) struct Date {
 
 impl Date {
     /// The date this many days after 1970-01-01. Internally, years start in March, so that the leap day comes last.
+    #[inline]
     pub(crate) const fn from_days(days: u64) -> Self {
         let days = days + DAYS_TO_1970;
         let (era, day_of_era) = (days / DAYS_IN_ERA, days % DAYS_IN_ERA);
@@ -27,17 +28,23 @@ impl Date {
     }
 
     /// Days since 1970-01-01. `None` if there is no such date, or if it is earlier.
+    #[inline]
     pub(crate) fn days(self) -> Option<u64> {
         let Self { year, month, day } = self;
-        if !(1..=12).contains(&month) || !(1970..1_000_000_000_000).contains(&year) || day == 0 {
+        let is_leap = || year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
+        let length = match month {
+            1 | 3 | 5 | 7 | 8 | 10 | 12 => 31,
+            4 | 6 | 9 | 11 => 30,
+            2 => 28 + u64::from(is_leap()),
+            _ => 0,
+        };
+        if !(1970..1_000_000_000_000).contains(&year) || !(1..=length).contains(&day) {
             return None;
         }
         let (year, march_month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
         let (era, year_of_era) = (year / 400, year % 400);
         let day_of_era = days_before_year(year_of_era) + days_before_month(march_month) + day - 1;
-        let days = (era * DAYS_IN_ERA + day_of_era).checked_sub(DAYS_TO_1970)?;
-        // An invalid day, such as February 30, converts back to a different date.
-        (Self::from_days(days) == self).then_some(days)
+        (era * DAYS_IN_ERA + day_of_era).checked_sub(DAYS_TO_1970)
     }
 }
 

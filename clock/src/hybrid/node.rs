@@ -44,7 +44,8 @@ impl<L: Resolution> NodeTimestamp<u64, L> {
 /// The stamp, `@` and the node.
 impl<N: fmt::Display, L: Resolution> fmt::Display for NodeTimestamp<N, L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.stamp, self.node)
+        f.write_str(self.stamp.text().as_str())?;
+        write!(f, "@{}", self.node)
     }
 }
 

@@ -12,7 +12,7 @@ use super::timestamp::Timestamp;
 impl<L: Resolution> Serialize for Timestamp<L> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
-            serializer.collect_str(self)
+            serializer.serialize_str(self.text().as_str())
         } else {
             crate::number::serialize(&self.as_u64(), serializer)
         }

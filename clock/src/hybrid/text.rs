@@ -11,6 +11,14 @@ use super::timestamp::Timestamp;
 const SECONDS_PER_DAY: u64 = 86_400;
 /// The number of digits in the last year of the longest resolution.
 const YEAR_DIGITS: usize = 12;
+/// Room for the longest year, fraction and logical part.
+const TEXT_BYTES: usize = 64;
+/// The digits of the numbers from 0 to 99.
+const PAIRS: &[[u8; 2]] = b"\
+    0001020304050607080910111213141516171819202122232425262728293031323334353637383940414243444546474849\
+    5051525354555657585960616263646566676869707172737475767778798081828384858687888990919293949596979899"
+    .as_chunks()
+    .0;
 
 /// Why a text is not a stamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -39,20 +47,67 @@ pub enum ParseError {
 /// RFC 3339 in UTC, `#` and the logical part, all with leading zeros. Years after 9999 start with a `+`.
 impl<L: Resolution> fmt::Display for Timestamp<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.text().as_str())
+    }
+}
+
+impl<L: Resolution> Timestamp<L> {
+    #[inline]
+    pub(super) fn text(self) -> Text {
         let wall = self.wall();
         let (days, second) = (wall.as_secs() / SECONDS_PER_DAY, wall.as_secs() % SECONDS_PER_DAY);
         let Date { year, month, day } = Date::from_days(days);
-        let sign = if year > 9999 { "+" } else { "" };
-        let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-        write!(f, "{sign}{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}")?;
+        let mut text = Text { bytes: [0; TEXT_BYTES], len: 0 };
+        if year > 9999 {
+            text.push(b"+", year, digits(year));
+        } else {
+            text.push(b"", year, 4);
+        }
+        text.push(b"-", month, 2);
+        text.push(b"-", day, 2);
+        text.push(b"T", second / 3600, 2);
+        text.push(b":", second / 60 % 60, 2);
+        text.push(b":", second % 60, 2);
         match L::DIGITS {
             0 => {}
-            3 => write!(f, ".{:03}", wall.subsec_millis())?,
-            6 => write!(f, ".{:06}", wall.subsec_micros())?,
-            _ => write!(f, ".{:09}", wall.subsec_nanos())?,
+            3 => text.push(b".", wall.subsec_millis().into(), 3),
+            6 => text.push(b".", wall.subsec_micros().into(), 6),
+            _ => text.push(b".", wall.subsec_nanos().into(), 9),
         }
-        let width = digits(Self::MAX_LOGICAL);
-        write!(f, "Z#{:0width$}", self.logical())
+        text.push(b"Z#", self.logical(), const { digits(Self::MAX_LOGICAL) });
+        text
+    }
+}
+
+/// The text of a stamp, on the stack. `write!` would take most of the time to pad its eight fields.
+#[repr(align(16))]
+pub(super) struct Text {
+    bytes: [u8; TEXT_BYTES],
+    len: usize,
+}
+
+impl Text {
+    /// Appends a prefix, and then the last `width` digits of a number.
+    #[inline]
+    fn push(&mut self, prefix: &[u8], mut number: u64, width: usize) {
+        let end = self.len + prefix.len() + width;
+        let Some(slots) = self.bytes.get_mut(self.len..end) else { return };
+        let (front, slots) = slots.split_at_mut(prefix.len());
+        front.copy_from_slice(prefix);
+        let (odd, pairs) = slots.as_rchunks_mut();
+        for pair in pairs.iter_mut().rev() {
+            *pair = PAIRS.get((number % 100) as usize).copied().unwrap_or_default();
+            number /= 100;
+        }
+        odd.fill(b'0' + (number % 10) as u8);
+        self.len = end;
+    }
+
+    #[inline]
+    pub(super) fn as_str(&self) -> &str {
+        // Checking for UTF-8 is fastest in aligned groups of 16 bytes. The defaults are never used, because the text is ASCII.
+        let padded = self.bytes.get(..self.len.next_multiple_of(16)).unwrap_or_default();
+        str::from_utf8(padded).ok().and_then(|text| text.get(..self.len)).unwrap_or_default()
     }
 }
 
@@ -60,78 +115,81 @@ impl<L: Resolution> FromStr for Timestamp<L> {
     type Err = ParseError;
 
     fn from_str(text: &str) -> Result<Self, ParseError> {
-        let (date, rest) = text.split_once('T').ok_or(ParseError::Shape)?;
-        let (time, logical) = rest.split_once('Z').ok_or(ParseError::Shape)?;
-        let (time, fraction) = match time.split_once('.') {
-            Some((time, fraction)) => (time, Some(fraction)),
-            None => (time, None),
-        };
-        let seconds = date_seconds(date)?.checked_add(day_seconds(time)?).ok_or(ParseError::Range)?;
-        let wall = Duration::new(seconds, fraction.map_or(Ok(0), nanos)?);
+        let (date, rest) = date(text.as_bytes()).ok_or(ParseError::Shape)?;
+        let (time, rest) =
+            rest.strip_prefix(b"T").and_then(|it| it.split_at_checked(8)).ok_or(ParseError::Shape)?;
+        let (nanos, rest) = rest.strip_prefix(b".").map_or(Ok((0, rest)), fraction)?;
+        let logical = rest.strip_prefix(b"Z").ok_or(ParseError::Shape)?;
+        let second = day_seconds(time)?;
+        let days = date.days().ok_or(ParseError::Date)?;
+        let seconds = days.checked_mul(SECONDS_PER_DAY).and_then(|it| it.checked_add(second));
+        let wall = Duration::new(seconds.ok_or(ParseError::Range)?, nanos);
         let ticks = L::ticks(wall).ok_or(ParseError::Range)?;
         if L::span(ticks) != wall {
             return Err(ParseError::Precision);
         }
-        let logical = match logical.strip_prefix('#') {
-            Some(digits) => number(digits).ok_or(ParseError::Shape)?,
-            None if logical.is_empty() => return Err(ParseError::Truncated),
-            None => return Err(ParseError::Shape),
+        let logical = match logical {
+            [b'#', digits @ ..] => number(digits).ok_or(ParseError::Shape)?,
+            [] => return Err(ParseError::Truncated),
+            _ => return Err(ParseError::Shape),
         };
         Self::from_parts(ticks, logical).ok_or(ParseError::Range)
     }
 }
 
-fn date_seconds(text: &str) -> Result<u64, ParseError> {
-    let (text, long) = text.strip_prefix('+').map_or((text, false), |rest| (rest, true));
-    let [year, month, day] = split(text, '-').ok_or(ParseError::Shape)?;
-    if long != (year.len() > 4)
-        || !(4..=YEAR_DIGITS).contains(&year.len())
-        || month.len() != 2
-        || day.len() != 2
-    {
-        return Err(ParseError::Shape);
-    }
-    let numbers = number(year).zip(number(month)).zip(number(day));
-    let ((year, month), day) = numbers.ok_or(ParseError::Shape)?;
-    let days = Date { year, month, day }.days().ok_or(ParseError::Date)?;
-    days.checked_mul(SECONDS_PER_DAY).ok_or(ParseError::Range)
+/// Reads `YYYY-MM-DD`, or a longer year after a `+`, and returns the rest. The date may not exist.
+#[inline]
+pub(crate) fn date(text: &[u8]) -> Option<(Date, &[u8])> {
+    let (year, rest) = if let Some(text) = text.strip_prefix(b"+") {
+        let len = text.iter().position(|it| *it == b'-').filter(|len| (5..=YEAR_DIGITS).contains(len))?;
+        let (year, rest) = text.split_at_checked(len)?;
+        (number(year)?, rest)
+    } else {
+        let (year, rest) = text.split_first_chunk::<4>()?;
+        (number(year)?, rest)
+    };
+    let (&[b'-', m0, m1, b'-', d0, d1], rest) = rest.split_first_chunk()? else { return None };
+    Some((Date { year, month: number(&[m0, m1])?, day: number(&[d0, d1])? }, rest))
 }
 
-pub(crate) fn day_seconds(text: &str) -> Result<u64, ParseError> {
-    let parts = split(text, ':').ok_or(ParseError::Shape)?;
-    if parts.iter().any(|part| part.len() != 2) {
-        return Err(ParseError::Shape);
-    }
-    match parts.map(number) {
-        [Some(hour), Some(minute), Some(second)] if hour < 24 && minute < 60 && second < 60 => {
+/// Parses `HH:MM:SS`.
+#[inline]
+pub(crate) fn day_seconds(text: &[u8]) -> Result<u64, ParseError> {
+    let &[h0, h1, b':', m0, m1, b':', s0, s1] = text else { return Err(ParseError::Shape) };
+    match (number(&[h0, h1]), number(&[m0, m1]), number(&[s0, s1])) {
+        (Some(hour @ ..24), Some(minute @ ..60), Some(second @ ..60)) => {
             Ok(hour * 3600 + minute * 60 + second)
         }
-        [Some(_), Some(_), Some(_)] => Err(ParseError::Date),
+        (Some(_), Some(_), Some(_)) => Err(ParseError::Date),
         _ => Err(ParseError::Shape),
     }
 }
 
-/// Parses a fraction of a second. Digits after the ninth must be zeros.
-pub(crate) fn nanos(fraction: &str) -> Result<u32, ParseError> {
-    if fraction.is_empty() || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+/// Reads a fraction of a second as nanoseconds, and returns the rest. Digits after the ninth must be zeros.
+#[inline]
+pub(crate) fn fraction(mut text: &[u8]) -> Result<(u32, &[u8]), ParseError> {
+    let mut nanos = 0;
+    if !text.first().is_some_and(u8::is_ascii_digit) {
         return Err(ParseError::Shape);
     }
-    if fraction.bytes().skip(9).any(|byte| byte != b'0') {
-        return Err(ParseError::Precision);
+    for unit in [100_000_000, 10_000_000, 1_000_000, 100_000, 10_000, 1000, 100, 10, 1] {
+        let [digit @ b'0'..=b'9', rest @ ..] = text else { return Ok((nanos, text)) };
+        nanos += unit * u32::from(digit - b'0');
+        text = rest;
     }
-    let digits = fraction.bytes().chain(core::iter::repeat(b'0')).take(9);
-    Ok(digits.fold(0, |nanos, digit| nanos * 10 + u32::from(digit - b'0')))
+    while let [b'0', rest @ ..] = text {
+        text = rest;
+    }
+    if text.first().is_some_and(u8::is_ascii_digit) { Err(ParseError::Precision) } else { Ok((nanos, text)) }
 }
 
-pub(crate) fn split(text: &str, separator: char) -> Option<[&str; 3]> {
-    let mut parts = text.split(separator);
-    let found = [parts.next()?, parts.next()?, parts.next()?];
-    parts.next().is_none().then_some(found)
-}
-
-/// Parses a number that consists only of digits. `parse` alone would accept a sign.
-pub(crate) fn number(text: &str) -> Option<u64> {
-    text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?
+/// Parses one or more digits.
+#[inline]
+fn number(text: &[u8]) -> Option<u64> {
+    text.first()?;
+    text.iter().try_fold(0_u64, |number, digit| {
+        number.checked_mul(10)?.checked_add(digit.is_ascii_digit().then(|| u64::from(digit - b'0'))?)
+    })
 }
 
 /// The number of decimal digits.

@@ -25,9 +25,11 @@ use crate::causality::Causality;
 /// ```
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(from = "Parts", into = "Parts"))]
+// RON can store the names of structs.
+#[cfg_attr(feature = "serde", serde(rename = "Parts"))]
 pub struct DenseClock {
     epoch: Epoch,
+    #[cfg_attr(feature = "serde", serde(with = "crate::number::list"))]
     counters: Box<[u64]>,
 }
 
@@ -114,27 +116,5 @@ impl DenseClock {
         }
         let (left, right) = (self.counters.len(), other.counters.len());
         if left == right { Ok(()) } else { Err(VectorError::DifferentMembers { left, right }) }
-    }
-}
-
-/// The serialized form.
-#[cfg(feature = "serde")]
-#[derive(serde::Serialize, serde::Deserialize)]
-struct Parts {
-    epoch: Epoch,
-    counters: alloc::vec::Vec<crate::number::Number<u64>>,
-}
-
-#[cfg(feature = "serde")]
-impl From<DenseClock> for Parts {
-    fn from(clock: DenseClock) -> Self {
-        Self { epoch: clock.epoch, counters: clock.counters.into_iter().map(crate::number::Number).collect() }
-    }
-}
-
-#[cfg(feature = "serde")]
-impl From<Parts> for DenseClock {
-    fn from(parts: Parts) -> Self {
-        Self { epoch: parts.epoch, counters: parts.counters.into_iter().map(|counter| counter.0).collect() }
     }
 }

@@ -1,27 +1,25 @@
+#[cfg(feature = "serde")]
+mod serialize;
+
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
+use core::ops::Range;
 
 use super::{Dot, VectorError, larger_on, raise};
 use crate::causality::Causality;
 
+/// Up to this many new processes are inserted one by one, which needs no new allocation.
+const FEW: usize = 4;
+
 /// A vector clock for processes that come and go. Each process has an id, and a missing counter is zero.
 ///
-/// [`compare`](Self::compare) and [`merge`](Self::merge) take linear time. If both clocks name the same processes,
-/// which is the usual case, they are a single pass over memory and do not allocate.
+/// For clocks of m and n ≥ m processes, [`compare`](Self::compare) and [`merge`](Self::merge) take O(m log(n/m + 1)) steps, and don't
+/// allocate. A merge that adds processes also clones their ids, and moves the later entries.
 ///
 /// A process that leaves stays in the clocks, because its events still happened. To forget it, see
 /// [`prune`](Self::prune). Never reuse its id for another process.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(
-    feature = "serde",
-    serde(
-        try_from = "Entries<Id>",
-        into = "Entries<Id>",
-        bound(serialize = "Id: Clone + serde::Serialize", deserialize = "Id: Ord + serde::Deserialize<'de>")
-    )
-)]
 pub struct VectorClock<Id> {
     /// Invariant: sorted without duplicates.
     ids: Vec<Id>,
@@ -65,31 +63,21 @@ impl<Id: Ord> VectorClock<Id> {
 
     /// The relation to another clock.
     pub fn compare(&self, other: &Self) -> Causality {
-        let (larger_here, larger_there) = if self.ids == other.ids {
-            larger_on(&self.counters, &other.counters)
-        } else {
-            self.larger_of_different_processes(other)
+        // No counter is zero, so a clock that names a process that the other one lacks is larger there.
+        let (larger_here, larger_there) = match self.len().cmp(&other.len()) {
+            Ordering::Less => (!other.covers(self), true),
+            Ordering::Greater => (true, !self.covers(other)),
+            Ordering::Equal if self.ids == other.ids => larger_on(&self.counters, &other.counters),
+            Ordering::Equal => (true, true),
         };
         Causality::from_inclusion(!larger_here, !larger_there)
     }
 
-    /// Like [`larger_on`], for clocks that name different processes.
-    fn larger_of_different_processes(&self, other: &Self) -> (bool, bool) {
-        let (mut here, mut there) = (false, false);
-        let (mut left, mut right) = (self.iter().peekable(), other.iter().peekable());
-        while !(here && there) {
-            let order = match (left.peek(), right.peek()) {
-                (None, None) => break,
-                (Some(_), None) => Ordering::Less,
-                (None, Some(_)) => Ordering::Greater,
-                (Some((left, _)), Some((right, _))) => left.cmp(right),
-            };
-            let of_left = if order.is_le() { left.next().map_or(0, |(_, counter)| counter) } else { 0 };
-            let of_right = if order.is_ge() { right.next().map_or(0, |(_, counter)| counter) } else { 0 };
-            here |= of_left > of_right;
-            there |= of_right > of_left;
-        }
-        (here, there)
+    /// Whether this clock knows every event that the other one knows.
+    fn covers(&self, other: &Self) -> bool {
+        places(&self.ids, &other.ids)
+            .zip(&other.counters)
+            .all(|(place, counter)| place.is_ok_and(|place| self.counters.get(place) >= Some(counter)))
     }
 }
 
@@ -138,31 +126,41 @@ impl<Id: Ord + Clone> VectorClock<Id> {
     /// Raises each counter to that of the other clock if it is larger.
     pub fn merge(&mut self, other: &Self) {
         if self.ids == other.ids {
-            raise(&mut self.counters, &other.counters);
-        } else if !other.is_empty() {
-            *self = self.union(other);
+            return raise(&mut self.counters, &other.counters);
         }
-    }
-
-    fn union(&self, other: &Self) -> Self {
-        let most = self.len().saturating_add(other.len());
-        let mut union = Self { ids: Vec::with_capacity(most), counters: Vec::with_capacity(most) };
-        let mut others = other.iter().peekable();
-        for (id, counter) in self.iter() {
-            while let Some((other, counter)) = others.next_if(|(other, _)| *other < id) {
-                union.push(other, counter);
+        let mut new = Vec::new();
+        for (place, (id, counter)) in places(&self.ids, &other.ids).zip(other.iter()) {
+            match place {
+                Ok(place) => self.counters.get_mut(place).into_iter().for_each(|it| *it = counter.max(*it)),
+                Err(place) => new.push((place, id.clone(), counter)),
             }
-            let there = others.next_if(|(other, _)| *other == id).map_or(0, |(_, counter)| counter);
-            union.push(id, counter.max(there));
         }
-        others.for_each(|(id, counter)| union.push(id, counter));
-        union
+        if new.len() > FEW {
+            return self.rebuild_with(new);
+        }
+        for (place, id, counter) in new.into_iter().rev() {
+            self.ids.insert(place, id);
+            self.counters.insert(place, counter);
+        }
     }
 
-    /// Adds an entry at the end.
-    fn push(&mut self, id: &Id, counter: u64) {
-        self.ids.push(id.clone());
-        self.counters.push(counter);
+    /// Inserts entries before the given places, and moves each old entry only once.
+    fn rebuild_with(&mut self, new: Vec<(usize, Id, u64)>) {
+        let len = self.len() + new.len();
+        let old = core::mem::replace(
+            self,
+            Self { ids: Vec::with_capacity(len), counters: Vec::with_capacity(len) },
+        );
+        let (mut ids, mut counters, mut moved) = (old.ids.into_iter(), old.counters.into_iter(), 0);
+        for (place, id, counter) in new {
+            self.ids.extend(ids.by_ref().take(place - moved));
+            self.counters.extend(counters.by_ref().take(place - moved));
+            self.ids.push(id);
+            self.counters.push(counter);
+            moved = place;
+        }
+        self.ids.extend(ids);
+        self.counters.extend(counters);
     }
 }
 
@@ -203,30 +201,6 @@ impl<Id> From<VectorClock<Id>> for Vec<(Id, u64)> {
     }
 }
 
-/// The serialized form: each id with its counter.
-#[cfg(feature = "serde")]
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(transparent)]
-struct Entries<Id>(Vec<(Id, crate::number::Number<u64>)>);
-
-#[cfg(feature = "serde")]
-impl<Id> From<VectorClock<Id>> for Entries<Id> {
-    fn from(clock: VectorClock<Id>) -> Self {
-        let counters = clock.counters.into_iter().map(crate::number::Number);
-        Self(clock.ids.into_iter().zip(counters).collect())
-    }
-}
-
-#[cfg(feature = "serde")]
-impl<Id: Ord> TryFrom<Entries<Id>> for VectorClock<Id> {
-    type Error = VectorError;
-
-    fn try_from(entries: Entries<Id>) -> Result<Self, VectorError> {
-        let entries: Vec<_> = entries.0.into_iter().map(|(id, counter)| (id, counter.0)).collect();
-        Self::try_from(entries)
-    }
-}
-
 /// `[A:2 B:3]`
 impl<Id: fmt::Display> fmt::Display for VectorClock<Id> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -235,5 +209,66 @@ impl<Id: fmt::Display> fmt::Display for VectorClock<Id> {
             write!(f, "{}{id}:{counter}", if place == 0 { "" } else { " " })?;
         }
         f.write_str("]")
+    }
+}
+
+/// What `ids.binary_search` returns for each wanted id. Both slices are sorted.
+///
+/// Each search skips blocks of the expected distance between two wanted ids, and then bisects one block. That is a linear merge for slices of
+/// equal length, and a binary search for a single id (Hwang and Lin, *A Simple Algorithm for Merging Two Disjoint Linearly Ordered Sets*, 1972).
+fn places<Id: Ord>(ids: &[Id], wanted: &[Id]) -> impl Iterator<Item = Result<usize, usize>> {
+    let (stride, mut start) = ((ids.len() / wanted.len().max(1)).max(1), 0);
+    wanted.iter().map(move |id| {
+        let order = loop {
+            match ids.get(start + stride - 1).map(|last| last.cmp(id)) {
+                Some(Ordering::Less) => start += stride,
+                order => break order,
+            }
+        };
+        let end = ids.len().min(start + stride - 1);
+        let place = if order == Some(Ordering::Equal) { Ok(end) } else { bisect(ids, start..end, id) };
+        start = place.map_or_else(|before| before, |found| found + 1);
+        place
+    })
+}
+
+/// Like `binary_search`, which has no branches, so that each comparison of strings would have to wait for the one before it.
+fn bisect<Id: Ord>(ids: &[Id], Range { mut start, mut end }: Range<usize>, id: &Id) -> Result<usize, usize> {
+    while start < end {
+        let middle = start.midpoint(end);
+        match ids.get(middle).map(|it| it.cmp(id)) {
+            Some(Ordering::Less) => start = middle + 1,
+            Some(Ordering::Equal) => return Ok(middle),
+            _ => end = middle,
+        }
+    }
+    Err(start)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::collections::BTreeMap;
+    use proptest::collection::btree_map;
+    use proptest::prelude::*;
+
+    fn counters() -> impl Strategy<Value = BTreeMap<u8, u64>> {
+        prop_oneof![btree_map(0..60_u8, 1..4_u64, 0..4), btree_map(0..60_u8, 1..4_u64, 0..50)]
+    }
+
+    proptest! {
+        #[test]
+        fn clocks_of_any_sizes_compare_and_merge_like_maps(left in counters(), right in counters()) {
+            let mut union = left.clone();
+            for (id, counter) in &right {
+                union.insert(*id, left.get(id).map_or(*counter, |it| *it.max(counter)));
+            }
+            let clock = |map: &BTreeMap<u8, u64>| VectorClock::try_from(Vec::from_iter(map.clone())).unwrap();
+            let mut merged = clock(&left);
+            merged.merge(&clock(&right));
+            prop_assert_eq!(&merged, &clock(&union));
+            prop_assert_eq!(clock(&left).compare(&clock(&right)), Causality::from_inclusion(union == right, union == left));
+            prop_assert_eq!(clock(&right).compare(&merged), Causality::from_inclusion(true, union == right));
+        }
     }
 }

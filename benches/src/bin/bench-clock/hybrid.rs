@@ -2,18 +2,22 @@
 //!
 //! `uhlc` takes its clock as a function, so it is measured with the coarse clock as well.
 
+use std::fmt::Display;
 use std::hint::black_box;
+use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, bail};
 use hlc_gen::HlcGenerator;
 use rustix::time::{ClockId, clock_gettime};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use synod_bench_cores::callgrind::instructions_per_op;
 use synod_benches::figure::Row;
-use synod_benches::micro::{Criterion, Group, group, must, shared};
+use synod_benches::micro::{self, Criterion, Group, group, must, shared, single};
 use synod_benches::runner::{in_turns, print};
-use synod_clock::hybrid::{HybridClock, TimeSource, Timestamp};
+use synod_clock::hybrid::{HybridClock, NodeTimestamp, TimeSource, Timestamp};
 use synod_transport::time::{Coarse, ManualTime, System};
 use uhlc::{HLC, HLCBuilder, NTP64};
 
@@ -67,6 +71,23 @@ pub(crate) fn observe(criterion: &mut Criterion) -> Result<()> {
     let old = hlc_gen.next_timestamp().context("no timestamp")?;
     shared(group, "hlc-gen", || must(hlc_gen.update(black_box(&old)).ok()));
     Ok(())
+}
+
+/// A stamp with its node. uhlc's text has a decimal number instead of a date, which is its fastest form.
+pub(crate) fn text(criterion: &mut Criterion) {
+    fn measure<T: Display + FromStr + Serialize + DeserializeOwned>(
+        group: &mut Group<'_>,
+        name: &str,
+        stamp: &T,
+    ) {
+        let text = stamp.to_string();
+        single(group, name, "to text", || black_box(stamp).to_string());
+        single(group, name, "from text", || must(black_box(&text).parse::<T>().ok()));
+        micro::serde(group, name, stamp);
+    }
+    let (group, node) = (&mut group(criterion, "hybrid stamp", 1), 4711_u64);
+    measure(group, "synod-clock", &NodeTimestamp::new(must(HybridClock::system().now()), node));
+    measure(group, "uhlc", &HLCBuilder::new().with_id(must(node.try_into().ok())).build().new_timestamp());
 }
 
 /// What every clock of this kind needs at least: a reading and an atomic operation.

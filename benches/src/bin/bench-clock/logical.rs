@@ -10,7 +10,7 @@ use std::hint::black_box;
 use anyhow::{Context as _, Result, ensure};
 use crdts::CvRDT as _;
 use itc::{IntervalTreeClock as _, LessThanOrEqual as _};
-use synod_benches::micro::{Criterion, Group, group, must, single};
+use synod_benches::micro::{self, Criterion, Group, group, must, single};
 use synod_clock::itc::Stamp;
 use synod_clock::vector::{DenseClock, Epoch, VectorClock};
 
@@ -35,6 +35,32 @@ pub(crate) fn vectors(criterion: &mut Criterion, processes: u64) {
 
     let clocks = entries.map(|all| vclock::VClock::<u64, u64>::from(HashMap::from_iter(all)));
     vector(group, "vclock", clocks, PartialOrd::partial_cmp, vclock::VClock::merge);
+}
+
+/// Clocks of one process each meet a large one that knows them. Here the ids are names, which are costly to compare and to clone.
+pub(crate) fn unequal_vectors(criterion: &mut Criterion, processes: u64) {
+    const SMALL: u64 = 100;
+    let group =
+        &mut group(criterion, format!("vector clock, with a clock of one/processes={processes}"), SMALL);
+    let entry = |id: u64| (format!("device-{id:05}"), id * 31 % 17 + 1);
+    let (large, small) = ((0..processes).map(entry), (0..SMALL).map(|it| entry(it * 7919 % processes)));
+
+    let mut own = must(VectorClock::try_from(Vec::from_iter(large.clone())));
+    let others = Vec::from_iter(small.clone().map(|it| must(VectorClock::try_from(vec![it]))));
+    single(group, "synod-clock", "compare", || black_box(&others).iter().filter(|it| **it < own).count());
+    single(group, "synod-clock", "merge", || black_box(&others).iter().for_each(|it| own.merge(it)));
+
+    let mut own = crdts::VClock::from_iter(large.map(crdts::Dot::from));
+    let others = Vec::from_iter(small.map(|it| crdts::VClock::from(crdts::Dot::from(it))));
+    single(group, "crdts", "compare", || black_box(&others).iter().filter(|it| **it < own).count());
+    single(group, "crdts", "merge", || black_box(&others).iter().for_each(|it| own.merge(it.clone())));
+}
+
+pub(crate) fn serialized_vectors(criterion: &mut Criterion, processes: u64) {
+    let group = &mut group(criterion, format!("vector clock, serde/processes={processes}"), 1);
+    let entries = (0..processes).map(|id| (format!("device-{id:05}"), id * 7919 % 100_000 + 1));
+    micro::serde(group, "synod-clock", &must(VectorClock::try_from(Vec::from_iter(entries.clone()))));
+    micro::serde(group, "crdts", &crdts::VClock::from_iter(entries.map(crdts::Dot::from)));
 }
 
 fn vector<C, R, M>(

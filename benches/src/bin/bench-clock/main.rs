@@ -37,9 +37,12 @@ fn main() -> Result<()> {
     micro::run(options.effort, |criterion| {
         hybrid::now(criterion);
         hybrid::observe(criterion)?;
+        hybrid::text(criterion);
         hybrid::bare(criterion);
         bounded(criterion);
         [3, 16, 128].into_iter().for_each(|processes| logical::vectors(criterion, processes));
+        [1000, 10_000].into_iter().for_each(|processes| logical::unequal_vectors(criterion, processes));
+        [3, 1000].into_iter().for_each(|processes| logical::serialized_vectors(criterion, processes));
         logical::trees(criterion)
     })
 }
