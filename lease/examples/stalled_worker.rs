@@ -14,7 +14,7 @@ use synod_lease::table::{Acquire, Operation};
 use synod_transport::store::MemStateStore;
 use synod_transport::time::{ManualTime, TimeSource as _};
 
-const TERM: Duration = Duration::from_secs(10);
+const TTL: Duration = Duration::from_secs(10);
 
 /// A file that only the holder of the lock may change.
 #[derive(Default)]
@@ -39,10 +39,10 @@ struct Worker {
 
 fn start(locks: &mut Local<MemStateStore>, clock: &ManualTime, name: &str) -> Result<Worker, Box<dyn Error>> {
     let sent = clock.monotonic();
-    let claim = locks.apply(sent, &Operation::Acquire(Acquire::new("report", name, TERM)))?;
+    let claim = locks.apply(sent, &Operation::Acquire(Acquire::new("report", name, TTL)))?;
     let token = claim.token.ok_or("the claim only waits in the queue")?;
     println!("{name} has the lock, with token {token}");
-    Ok(Worker { holder: Holder::new(sent.into(), claim.term, Options::default()), token })
+    Ok(Worker { holder: Holder::new(sent.into(), claim.ttl, Options::default()), token })
 }
 
 fn main() -> Result<(), Box<dyn Error>> {

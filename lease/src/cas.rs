@@ -132,7 +132,7 @@ impl StoredClaims {
 
     /// Whether a claim's TTL is over by the store's wall clock. That clock may be wrong, so this is no proof.
     pub fn seems_over(&self, id: Id, now: Moment) -> bool {
-        self.table.get(id).is_none_or(|entry| self.age(id, now) >= entry.term())
+        self.table.get(id).is_none_or(|entry| self.age(id, now) >= entry.ttl())
     }
 
     /// Ends the claims on a lock that [seem over](Self::seems_over). If the store's clock has stepped forward, their holders may still be
@@ -143,7 +143,7 @@ impl StoredClaims {
             let over = self
                 .table
                 .claims(name)
-                .filter(|(id, entry)| now.store.saturating_sub(self.latest_start(*id, now)) >= entry.term());
+                .filter(|(id, entry)| now.store.saturating_sub(self.latest_start(*id, now)) >= entry.ttl());
             self.expire(over.map(|(id, _)| id).collect(), now);
         }
     }
@@ -183,7 +183,7 @@ impl StoredClaims {
     fn expire(&mut self, ids: Vec<Id>, now: Moment) {
         for id in ids.into_iter().rev() {
             let Some(entry) = self.table.get(id) else { continue };
-            let ended_at = self.latest_start(id, now).saturating_add(entry.term());
+            let ended_at = self.latest_start(id, now).saturating_add(entry.ttl());
             let (index, mut changed) = (self.next_index(now), Vec::new());
             self.table.maintain(index, &elapsed(id, entry, Duration::ZERO), &mut changed);
             // If a lock delay begins here, date it back to when the lease ended by the store's clock.
@@ -216,7 +216,7 @@ fn elapsed(id: Id, entry: &Entry, left: Duration) -> Upkeep {
 
 /// How soon the owner of a waiting claim must notice its grant.
 fn confirm_timeout(entry: &Entry) -> Duration {
-    (entry.term() / 8).clamp(Duration::from_millis(500), Duration::from_secs(2))
+    (entry.ttl() / 8).clamp(Duration::from_millis(500), Duration::from_secs(2))
 }
 
 /// A claim that this client has seen unchanged. It has at most `left` from `since` on.
@@ -296,7 +296,7 @@ impl Observer {
                 if is_unconfirmed && age >= confirm_timeout(entry) {
                     is_deserted |= age >= 2 * confirm_timeout(entry);
                     abandoned.push(id);
-                } else if entry.token().is_none() && (is_deserted || age >= entry.term()) {
+                } else if entry.token().is_none() && (is_deserted || age >= entry.ttl()) {
                     abandoned.push(id);
                 }
             }
@@ -348,7 +348,7 @@ impl Observer {
 
     /// Notes that an [`Acquire`] or a renewal was stored. `sent` is the time before the record was read.
     pub fn stored(&mut self, sent: Reading, claim: Claim) {
-        self.own.insert(claim.id, Holder::new(sent, claim.term, Options::default()));
+        self.own.insert(claim.id, Holder::new(sent, claim.ttl, Options::default()));
     }
 
     /// Whether it is time to renew a claim of this client. Waiting claims need that too.
@@ -375,6 +375,6 @@ impl Observer {
     fn is_open(&self, wanted: &Acquire, now: Moment) -> bool {
         let known_for = self.epoch.map_or_default(|(_, since)| now.client.slowest_since(since));
         let age = now.store.saturating_sub(now.epoch.saturating_sub(now.complete_for)).max(known_for);
-        now.is_first_epoch || age >= wanted.term.max(now.max_ttl).saturating_add(wanted.rest)
+        now.is_first_epoch || age >= wanted.ttl.max(now.max_ttl).saturating_add(wanted.lock_delay)
     }
 }

@@ -1,7 +1,7 @@
 //! Measures how long leases last, on the node that leads.
 //!
 //! Renewals are frequent, so they shouldn't be written to a log. But then only the leader knows of them, and a new leader
-//! must not end a lease that its predecessor has just renewed. A [`Grantor`] therefore gives every lease a full term when it takes
+//! must not end a lease that its predecessor has just renewed. A [`Grantor`] therefore gives every lease a full TTL when it takes
 //! over. Ending a lease late is harmless; ending it early would allow two holders.
 //!
 //! Use it like this:
@@ -66,7 +66,7 @@ impl Grantor {
         Self { number, since: now, now, scanned: 0, timers: Wheel::default(), ends, asked }
     }
 
-    /// Starts the terms of claims that an operation has changed, and clears the list. See [`Table::apply`].
+    /// Starts the TTLs of claims that an operation has changed, and clears the list. See [`Table::apply`].
     pub fn started(&mut self, now: Instant, table: &Table, changed: &mut Vec<u32>) {
         let now = self.advance(now);
         for slot in changed.drain(..) {
@@ -83,11 +83,11 @@ impl Grantor {
     /// The claim has ended, or was revoked.
     pub fn renew(&mut self, now: Instant, table: &Table, id: Id) -> Result<Renewal, Refused> {
         let entry = table.renewable(id)?;
-        if entry.left() < entry.term() || self.asked.contains(&id.slot) {
+        if entry.left() < entry.ttl() || self.asked.contains(&id.slot) {
             return Ok(Renewal::Ask(Operation::Renew(id)));
         }
         let now = self.advance(now);
-        self.measure(id.slot, now, entry.term());
+        self.measure(id.slot, now, entry.ttl());
         Ok(Renewal::Renewed(entry.claim(id.slot)))
     }
 

@@ -1,10 +1,10 @@
 //! Tells a holder whether it still has its lease, and when to renew it.
 //!
-//! The grantor and the holder measure the same term with different clocks, and messages take time. Both must err on the safe
+//! The grantor and the holder measure the same TTL with different clocks, and messages take time. Both must err on the safe
 //! side: the holder must stop before the grantor gives the lock to somebody else. So a [`Holder`]
 //!
 //! - counts from the moment when it *sent* a request, since the grantor can't have received it earlier,
-//! - shortens the term by the difference that clocks may have,
+//! - shortens the TTL by the difference that clocks may have,
 //! - uses two clocks and trusts the one that has advanced further. Some clocks stop while a host is asleep, and the grantor doesn't.
 //!
 //! ```
@@ -13,10 +13,10 @@
 //! use synod_transport::time::Instant;
 //!
 //! let at = |ms| Reading::from(Instant::from_millis(ms));
-//! let term = Duration::from_secs(10);
+//! let ttl = Duration::from_secs(10);
 //!
 //! // The request was sent at 1000 ms.
-//! let mut holder = Holder::new(at(1000), term, Options::default());
+//! let mut holder = Holder::new(at(1000), ttl, Options::default());
 //! assert_eq!(holder.state(at(2000)), State::Valid);
 //! holder.check(at(2000), Duration::from_secs(5))?; // before each critical step
 //!
@@ -24,7 +24,7 @@
 //! let sent = at(4700);
 //! assert!(holder.due_in(sent).is_zero());
 //! holder.sent(sent);
-//! holder.renewed(sent, at(4800), term);
+//! holder.renewed(sent, at(4800), ttl);
 //!
 //! // Nobody answers any more.
 //! assert_eq!(holder.state(at(12_000)), State::AtRisk);
@@ -60,7 +60,7 @@ impl Default for Options {
 pub enum State {
     /// Yes.
     Valid,
-    /// Yes, but two thirds of the term have passed without a renewal. Finish your work or save it, and don't start more.
+    /// Yes, but two thirds of the TTL have passed without a renewal. Finish your work or save it, and don't start more.
     AtRisk,
     /// No. Stop using the lock now. A lost lease never becomes valid again.
     Lost,
@@ -85,7 +85,7 @@ pub struct Holder {
     /// When the request was sent that was answered last.
     since: Reading,
     /// How long the lease lasts from then on, by our clocks.
-    term: Duration,
+    ttl: Duration,
     /// When to renew it, also counted from `since`.
     renew_after: Duration,
     /// Whether the grantor refuses to renew it.
@@ -95,12 +95,12 @@ pub struct Holder {
 
 impl Holder {
     /// Starts with a lease that was granted. `sent` is the time *before* you sent the request.
-    pub fn new(sent: Reading, term: Duration, options: Options) -> Self {
+    pub fn new(sent: Reading, ttl: Duration, options: Options) -> Self {
         let Options { drift_ppm, seed } = options;
         let rng = Rng::new(if seed == 0 { sent.raw.as_nanos() } else { seed });
         let (renew_after, is_ending, is_lost) = (Duration::ZERO, false, false);
-        let mut holder = Self { drift_ppm, rng, since: sent, term, renew_after, is_ending, is_lost };
-        holder.restart(sent, term);
+        let mut holder = Self { drift_ppm, rng, since: sent, ttl, renew_after, is_ending, is_lost };
+        holder.restart(sent, ttl);
         holder
     }
 
@@ -109,7 +109,7 @@ impl Holder {
         let left = self.left(now);
         match () {
             () if left.is_zero() => State::Lost,
-            () if self.is_ending || left <= self.term / 3 => State::AtRisk,
+            () if self.is_ending || left <= self.ttl / 3 => State::AtRisk,
             () => State::Valid,
         }
     }
@@ -117,12 +117,12 @@ impl Holder {
     /// How long it takes until the state is another one, if nothing else happens. Zero if the lease is lost.
     pub fn changes_in(&self, now: Reading) -> Duration {
         let left = self.left(now);
-        if self.state(now) == State::Valid { left - self.term / 3 } else { left }
+        if self.state(now) == State::Valid { left - self.ttl / 3 } else { left }
     }
 
     /// How long the lease is still valid.
     pub fn left(&self, now: Reading) -> Duration {
-        if self.is_lost { Duration::ZERO } else { self.term.saturating_sub(now.fastest_since(self.since)) }
+        if self.is_lost { Duration::ZERO } else { self.ttl.saturating_sub(now.fastest_since(self.since)) }
     }
 
     /// Checks that there is time for another step. Call it right before each step that only the holder may take.
@@ -134,7 +134,7 @@ impl Holder {
         if left.is_zero() || left < needed { Err(NotEnough { left }) } else { Ok(()) }
     }
 
-    /// How long to wait before the next request for a renewal: about a third of the term after the last successful one.
+    /// How long to wait before the next request for a renewal: about a third of the TTL after the last successful one.
     /// It is [`Duration::MAX`] for a revoked lease, so wake up after [`changes_in`](Self::changes_in) at the latest.
     pub fn due_in(&self, now: Reading) -> Duration {
         if self.is_ending {
@@ -143,18 +143,18 @@ impl Holder {
         self.renew_after.saturating_sub(now.fastest_since(self.since))
     }
 
-    /// Notes that a request for a renewal is sent now. If no answer comes, the next one is due after a twelfth of the term.
+    /// Notes that a request for a renewal is sent now. If no answer comes, the next one is due after a twelfth of the TTL.
     pub fn sent(&mut self, now: Reading) {
-        self.renew_after = now.fastest_since(self.since).saturating_add(self.jitter(self.term / 12));
+        self.renew_after = now.fastest_since(self.since).saturating_add(self.jitter(self.ttl / 12));
     }
 
     /// Notes that a renewal was successful. `sent` is the time before its request was sent.
-    pub fn renewed(&mut self, sent: Reading, now: Reading, term: Duration) {
+    pub fn renewed(&mut self, sent: Reading, now: Reading, ttl: Duration) {
         // The work may already have been told that the lease is lost.
         self.is_lost = self.left(now).is_zero();
         // Answers can overtake each other.
         if sent.fastest_since(self.since) > Duration::ZERO {
-            self.restart(sent, term);
+            self.restart(sent, ttl);
         }
     }
 
@@ -172,10 +172,10 @@ impl Holder {
         self.is_lost = true;
     }
 
-    fn restart(&mut self, sent: Reading, term: Duration) {
+    fn restart(&mut self, sent: Reading, ttl: Duration) {
         self.since = sent;
-        self.term = term.saturating_sub(term.saturating_mul(self.drift_ppm.min(1_000_000)) / 1_000_000);
-        self.renew_after = self.jitter(self.term / 3);
+        self.ttl = ttl.saturating_sub(ttl.saturating_mul(self.drift_ppm.min(1_000_000)) / 1_000_000);
+        self.renew_after = self.jitter(self.ttl / 3);
     }
 
     /// A random duration of 90 to 110 percent.

@@ -182,7 +182,7 @@ impl<S: StateStore> Local<S> {
             self.opens = None;
             let lasts = match self.table.turn(wanted)? {
                 Turn::Again(id) => self.table.renewable(id)?.closed_for(wanted),
-                Turn::Now { .. } | Turn::Later => wanted.term.saturating_add(wanted.rest),
+                Turn::Now { .. } | Turn::Later => wanted.ttl.saturating_add(wanted.lock_delay),
             };
             longest = if self.table.is_empty() { lasts } else { longest.max(lasts) };
         }

@@ -46,7 +46,7 @@ use synod_traits::cow_map::CowMap;
 
 use limits::check_owner;
 pub use limits::{
-    MAX_CLAIMS, MAX_ITEM, MAX_ITEMS, MAX_NAME, MAX_QUEUE, MAX_TERM, MIN_TERM, Refused, check_len,
+    MAX_CLAIMS, MAX_ITEM, MAX_ITEMS, MAX_NAME, MAX_QUEUE, MAX_TTL, MIN_TTL, Refused, check_len,
 };
 pub use operation::{Acquire, Claim, Id, Mode, Operation, Timer, Upkeep};
 use slots::Slots;
@@ -87,9 +87,11 @@ pub struct Entry {
     renewed: u64,
     mode: Mode,
     revoked: bool,
-    term: Duration,
+    #[cfg_attr(feature = "serde", serde(rename = "term"))]
+    ttl: Duration,
     left: Duration,
-    rest: Duration,
+    #[cfg_attr(feature = "serde", serde(rename = "rest"))]
+    lock_delay: Duration,
     items: BTreeMap<Box<str>, Box<[u8]>>,
 }
 
@@ -115,8 +117,9 @@ impl Entry {
     }
 
     /// The TTL. The holder must renew the lease more often than this.
-    pub fn term(&self) -> Duration {
-        self.term
+    #[doc(alias = "term")]
+    pub fn ttl(&self) -> Duration {
+        self.ttl
     }
 
     /// What the owner has attached, by key.
@@ -126,12 +129,12 @@ impl Entry {
 
     /// The TTL plus the lock delay.
     pub(crate) fn lasts(&self) -> Duration {
-        self.term.saturating_add(self.rest)
+        self.ttl.saturating_add(self.lock_delay)
     }
 
     /// The TTL plus lock delay that this claim would have after its owner repeated the request as `wanted`.
     pub(crate) fn closed_for(&self, wanted: &Acquire) -> Duration {
-        self.term.max(wanted.term).saturating_add(self.rest.max(wanted.rest))
+        self.ttl.max(wanted.ttl).saturating_add(self.lock_delay.max(wanted.lock_delay))
     }
 
     /// An upper bound of the time that was left at the last operation on this claim.
@@ -146,12 +149,12 @@ impl Entry {
 
     /// This claim, as its owner sees it.
     pub(crate) fn claim(&self, slot: u32) -> Claim {
-        Claim { id: Id { slot, claimed: self.claimed }, token: self.token, term: self.term }
+        Claim { id: Id { slot, claimed: self.claimed }, token: self.token, ttl: self.ttl }
     }
 
     fn restart(&mut self, index: u64) {
         self.renewed = index;
-        self.left = self.term;
+        self.left = self.ttl;
     }
 
     fn attach(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), Refused> {
@@ -280,7 +283,7 @@ impl Table {
     /// Forgets what [`Upkeep::Elapsed`] has said about a claim.
     pub(crate) fn forget_elapsed(&mut self, slot: u32) {
         if let Some(entry) = self.entries.get_mut(slot) {
-            entry.left = entry.term;
+            entry.left = entry.ttl;
         }
     }
 
@@ -308,7 +311,7 @@ impl Table {
             return Ok(Turn::Now { shared: first.and_then(Entry::token) });
         }
         let holders = claims().take_while(|(_, entry)| entry.token.is_some());
-        let within = holders.map(|(_, entry)| entry.term.saturating_add(entry.rest)).max();
+        let within = holders.map(|(_, entry)| entry.ttl.saturating_add(entry.lock_delay)).max();
         match first.zip(within).filter(|_| !wanted.wait) {
             None => Ok(Turn::Later),
             Some((first, within)) => Err(Refused::Held { by: first.owner.to_string(), within }),
@@ -321,8 +324,8 @@ impl Table {
                 self.renewable(id)?;
                 // Never shorten the TTL or the lock delay: the holder may rely on the earlier values, and this may be a late copy of an older request.
                 let entry = self.find_mut(id)?;
-                entry.term = entry.term.max(wanted.term);
-                entry.rest = entry.rest.max(wanted.rest);
+                entry.ttl = entry.ttl.max(wanted.ttl);
+                entry.lock_delay = entry.lock_delay.max(wanted.lock_delay);
                 return self.apply(index, &Operation::Renew(id), changed);
             }
             Turn::Now { shared } => Some(shared.unwrap_or(index)),
@@ -340,9 +343,9 @@ impl Table {
             renewed: index,
             mode: wanted.mode,
             revoked: false,
-            term: wanted.term,
-            left: wanted.term,
-            rest: wanted.rest,
+            ttl: wanted.ttl,
+            left: wanted.ttl,
+            lock_delay: wanted.lock_delay,
             items: BTreeMap::new(),
         };
         let claim = entry.claim(self.entries.next_slot());
@@ -375,10 +378,10 @@ impl Table {
     /// Ends a claim whose owner has disappeared. A granted claim with a lock delay becomes an ownerless claim that lasts for that delay.
     fn expire(&mut self, index: u64, slot: u32, changed: &mut Vec<u32>) {
         match self.entries.get_mut(slot) {
-            Some(entry) if entry.token.is_some() && !entry.rest.is_zero() => {
+            Some(entry) if entry.token.is_some() && !entry.lock_delay.is_zero() => {
                 entry.owner = Box::default();
                 entry.claimed = index;
-                entry.term = core::mem::take(&mut entry.rest);
+                entry.ttl = core::mem::take(&mut entry.lock_delay);
                 entry.items.clear();
                 entry.restart(index);
                 changed.push(slot);

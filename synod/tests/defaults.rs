@@ -85,8 +85,8 @@ async fn of_a_running_node() -> (Fields, Fields) {
     spec.insert("protocol".to_owned(), format!("{:?}", group.protocol.parse::<synod::Protocol>().unwrap()));
     let request = fields(&node.locks());
     let locks = [
-        ("with_ttl", "wanted.term"),
-        ("with_lock_delay", "wanted.rest"),
+        ("with_ttl", "wanted.ttl"),
+        ("with_lock_delay", "wanted.lock_delay"),
         ("with_minimum_hold", "minimum_hold"),
     ];
     node.stop().await;

@@ -12,10 +12,10 @@ pub const MAX_ITEMS: usize = 64;
 pub const MAX_QUEUE: usize = 1024;
 /// How many claims can exist.
 pub const MAX_CLAIMS: usize = 1 << 26;
-/// The shortest term.
-pub const MIN_TERM: Duration = Duration::from_millis(10);
-/// The longest term and the longest rest.
-pub const MAX_TERM: Duration = Duration::from_secs(30 * 24 * 3600);
+/// The shortest TTL.
+pub const MIN_TTL: Duration = Duration::from_millis(10);
+/// The longest TTL and the longest lock delay.
+pub const MAX_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Why an operation was refused. Nothing has changed then.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,7 +25,7 @@ pub enum Refused {
     /// Somebody else has the lock, or waits for it.
     #[error("{by:?} holds the lock, and must renew it every {within:?}")]
     Held {
-        /// The first holder. Empty if it has disappeared and the lock rests.
+        /// The first holder. Empty if it has disappeared and the lock delay runs.
         by: String,
         /// How long the longest lease on this lock lasts after a renewal. The lock becomes free within this time if all holders have crashed
         /// and nobody else waits.
@@ -34,7 +34,7 @@ pub enum Refused {
     /// The claim has ended: it was released, passed on, or not renewed in time.
     #[error("the lease has ended")]
     Ended,
-    /// An operator has revoked the claim. It ends when its term is over.
+    /// An operator has revoked the claim. It ends when its TTL is over.
     #[error("the lease was revoked")]
     Revoked,
     /// The owner already shares the lock, and now asks for it alone. Release it first. Caused by the caller.
@@ -43,13 +43,14 @@ pub enum Refused {
     /// The owner is empty or too long, or the new owner already has a claim on this name. Caused by the caller.
     #[error("a new owner needs a name of at most {MAX_NAME} bytes, and no other claim on this lock")]
     Owner,
-    /// The term or the rest is too short or too long. Caused by the caller.
-    #[error("a term must be between {MIN_TERM:?} and {MAX_TERM:?}")]
-    Term,
-    /// The term is so short that no lease would survive the election of a new leader. Caused by the caller.
-    #[error("the term must be at least {least:?}, or leases would end when a new leader is elected")]
+    /// The TTL or the lock delay is too short or too long. Caused by the caller.
+    #[error("a TTL must be between {MIN_TTL:?} and {MAX_TTL:?}")]
+    #[cfg_attr(feature = "serde", serde(rename = "Term"))]
+    Ttl,
+    /// The TTL is so short that no lease would survive the election of a new leader. Caused by the caller.
+    #[error("the TTL must be at least {least:?}, or leases would end when a new leader is elected")]
     TooShort {
-        /// The shortest term.
+        /// The shortest TTL.
         least: Duration,
     },
     /// A limit is reached.

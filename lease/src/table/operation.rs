@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::limits::{MAX_ITEM, MAX_NAME, MAX_TERM, MIN_TERM, Refused, check_len, check_owner};
+use super::limits::{MAX_ITEM, MAX_NAME, MAX_TTL, MIN_TTL, Refused, check_len, check_owner};
 
 /// A client's request. It can be repeated safely if its answer got lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,24 +67,26 @@ pub struct Acquire {
     /// the claim, until there is one. Claims are granted in the order in which they were made.
     pub wait: bool,
     /// The TTL: how long the lease lasts after each renewal. A repeated request can lengthen the TTL and the lock delay, but never shortens them.
-    pub term: Duration,
+    #[cfg_attr(feature = "serde", serde(rename = "term"))]
+    pub ttl: Duration,
     /// The lock delay: how long the lock stays unavailable after a lease has ended without being released. This gives the holder's last requests
     /// time to arrive. You don't need it if a [`Gate`](crate::fence::Gate) checks them.
-    pub rest: Duration,
+    #[cfg_attr(feature = "serde", serde(rename = "rest"))]
+    pub lock_delay: Duration,
 }
 
 impl Acquire {
     /// Asks for an exclusive lock, without waiting for it.
-    pub fn new(name: impl Into<String>, owner: impl Into<String>, term: Duration) -> Self {
+    pub fn new(name: impl Into<String>, owner: impl Into<String>, ttl: Duration) -> Self {
         let (name, owner) = (name.into(), owner.into());
-        Self { name, owner, mode: Mode::Exclusive, wait: false, term, rest: Duration::ZERO }
+        Self { name, owner, mode: Mode::Exclusive, wait: false, ttl, lock_delay: Duration::ZERO }
     }
 
     pub(super) fn check(&self) -> Result<(), Refused> {
         check_len("the name of a lock", self.name.len(), MAX_NAME)?;
         check_owner(&self.owner)?;
-        if self.term < MIN_TERM || self.term > MAX_TERM || self.rest > MAX_TERM {
-            return Err(Refused::Term);
+        if self.ttl < MIN_TTL || self.ttl > MAX_TTL || self.lock_delay > MAX_TTL {
+            return Err(Refused::Ttl);
         }
         Ok(())
     }
@@ -126,7 +128,8 @@ pub struct Claim {
     /// lock isn't granted yet.
     pub token: Option<u64>,
     /// The TTL: how long the lease lasts, counted from the moment when you *sent* the request.
-    pub term: Duration,
+    #[cfg_attr(feature = "serde", serde(rename = "term"))]
+    pub ttl: Duration,
 }
 
 /// A grantor's request.

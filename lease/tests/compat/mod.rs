@@ -10,10 +10,10 @@ use synod_transport::store::{MemStateStore, StateStore as _};
 use synod_transport::time::Instant;
 use synod_wal::FileStateStore;
 
-const TERM: Duration = Duration::from_secs(10);
+const TTL: Duration = Duration::from_secs(10);
 
 fn acquire(name: &str, owner: &str) -> Operation {
-    Operation::Acquire(Acquire::new(name, owner, TERM))
+    Operation::Acquire(Acquire::new(name, owner, TTL))
 }
 
 #[test]
@@ -53,14 +53,14 @@ fn a_table_opens_and_keeps_its_layout() {
     let mut table: Table = postcard::from_bytes(bytes).unwrap();
     assert_eq!(postcard::to_stdvec(&table).unwrap(), bytes);
     let claims: Vec<_> =
-        table.claims("a").map(|(_, it)| (it.owner(), it.token(), it.mode(), it.term())).collect();
-    assert_eq!(claims, [("first", Some(2), Mode::Exclusive, TERM), ("second", None, Mode::Shared, TERM)]);
+        table.claims("a").map(|(_, it)| (it.owner(), it.token(), it.mode(), it.ttl())).collect();
+    assert_eq!(claims, [("first", Some(2), Mode::Exclusive, TTL), ("second", None, Mode::Shared, TTL)]);
     let (id, first) = table.claims("a").next().unwrap();
     assert_eq!(first.items().collect::<Vec<_>>(), [("address", &b"here"[..])]);
 
     let mut apply = |index, operation| table.apply(index, &operation, &mut Vec::new());
     assert_eq!(apply(8, Operation::Renew(id)), Err(Refused::Revoked));
-    let within = TERM + Duration::from_secs(2);
+    let within = TTL + Duration::from_secs(2);
     assert_eq!(apply(9, acquire("a", "third")), Err(Refused::Held { by: "first".to_owned(), within }));
     assert_eq!(apply(10, acquire("b", "third")).unwrap().token, Some(10));
 }

@@ -24,7 +24,7 @@ pub(super) const RULES: [Rule; 10] = [
     ("a store that loses writes never has two holders", simulation),
 ];
 
-const TERM: Duration = Duration::from_secs(10);
+const TTL: Duration = Duration::from_secs(10);
 const NOT_YET: Result<Claim, CasError> = Err(CasError::NotYet);
 const ENDED: Result<Claim, CasError> = Err(CasError::Refused(Refused::Ended));
 
@@ -48,7 +48,7 @@ struct Swap {
 impl Store {
     fn new() -> Self {
         let record = StoredClaims::default();
-        Self { record, epoch: Duration::ZERO, origin: 1000 * TERM, millis: 0, is_trusted: false }
+        Self { record, epoch: Duration::ZERO, origin: 1000 * TTL, millis: 0, is_trusted: false }
     }
 
     fn at(&mut self, seconds: u64) -> &mut Self {
@@ -92,7 +92,7 @@ impl Store {
 }
 
 fn acquire(owner: &str, mode: Mode, wait: bool) -> Operation {
-    Operation::Acquire(Acquire { mode, wait, ..Acquire::new("a", owner, TERM) })
+    Operation::Acquire(Acquire { mode, wait, ..Acquire::new("a", owner, TTL) })
 }
 
 fn try_lock(owner: &str) -> Operation {
@@ -105,13 +105,13 @@ fn is_held(answer: Result<Claim, CasError>) -> Result<(), String> {
 
 fn wall_clock() -> Result<(), String> {
     let (mut store, [mut a, mut b, mut c]) = (Store::new(), <[Observer; 3]>::default());
-    let resting = Acquire { rest: TERM, ..Acquire::new("a", "A", TERM) };
+    let resting = Acquire { lock_delay: TTL, ..Acquire::new("a", "A", TTL) };
     let claim = store.execute(&mut a, &Operation::Acquire(resting)).unwrap();
-    store.origin += 100 * TERM;
+    store.origin += 100 * TTL;
     equal(store.at(1).execute(&mut b, &try_lock("B")), NOT_YET)?;
     equal(store.at(3).execute(&mut a, &Operation::Renew(claim.id)), Ok(claim))?;
     is_held(store.at(4).execute(&mut b, &try_lock("B")))?;
-    // A has crashed long ago. C waits for its term, and then for its rest.
+    // A has crashed long ago. C waits for its TTL, and then for its rest.
     for now in [500, 509, 510, 511, 520] {
         equal(store.at(now).execute(&mut c, &try_lock("C")), NOT_YET)?;
     }
@@ -143,7 +143,7 @@ fn lost_renewal() -> Result<(), String> {
     equal(store.at(12).execute(&mut a, &Operation::Renew(claim.id)), Ok(claim))?;
     // The store's clock jumps, so B stores that it has watched for 8 s. Then the renewal after that is lost.
     is_held(store.execute(&mut b, &try_lock("B")))?;
-    store.origin += TERM;
+    store.origin += TTL;
     equal(store.at(20).execute(&mut b, &try_lock("B")), NOT_YET)?;
     let record = store.record.clone();
     store.execute(&mut a, &Operation::Renew(claim.id)).unwrap();
@@ -158,7 +158,7 @@ fn longest_ttl() -> Result<(), String> {
     let mut store = Store::new();
     store.restart_with(&StoredClaims::default());
     for (second, is_granted) in [(10, false), (59, false), (60, true)] {
-        let (mut client, now) = (Observer::default(), store.at(second).now().with_max_ttl(6 * TERM));
+        let (mut client, now) = (Observer::default(), store.at(second).now().with_max_ttl(6 * TTL));
         client.observe(&mut store.record, now);
         equal((second, client.apply(&mut store.record, &try_lock("B"), now).is_ok()), (second, is_granted))?;
     }
@@ -216,7 +216,7 @@ fn trusted_clock() -> Result<(), String> {
     let (mut a, sent, wall) = (Observer::default(), store.now().client, store.now().store);
     let now =
         Moment::new(store.epoch, wall, store.at(2).now().client).extrapolate(sent, store.at(5).now().client);
-    let resting = Acquire { rest: TERM, ..Acquire::new("a", "A", TERM) };
+    let resting = Acquire { lock_delay: TTL, ..Acquire::new("a", "A", TTL) };
     a.observe(&mut store.record, now);
     a.apply(&mut store.record, &Operation::Acquire(resting), now).unwrap();
     let crashed = store.record.clone();
@@ -226,7 +226,7 @@ fn trusted_clock() -> Result<(), String> {
     // B may have renewed its lease in a lost write. The TTL of this contender says nothing about that.
     let record = store.record.clone();
     store.at(35).restart_with(&record);
-    let brief = Operation::Acquire(Acquire::new("a", "C", TERM / 10));
+    let brief = Operation::Acquire(Acquire::new("a", "C", TTL / 10));
     equal(store.at(44).execute(&mut Observer::default(), &brief), NOT_YET)?;
     require(store.at(45).execute(&mut Observer::default(), &brief).is_ok(), || "not free".into())
 }
@@ -258,7 +258,7 @@ fn old_record() -> Result<(), String> {
     let backup = store.record.clone();
     // The backup also contains its epoch, which may be older than the current one.
     for (now, epoch) in [(1, 0), (2, 0), (20, 1000), (21, 1000), (22, 0)] {
-        (store.record, store.epoch) = (backup.clone(), epoch * TERM);
+        (store.record, store.epoch) = (backup.clone(), epoch * TTL);
         let token = store.at(now).execute(&mut Observer::default(), &try_lock("A")).unwrap().token;
         require(token > last, || format!("{token:?} follows {last:?}"))?;
         last = token;
@@ -302,7 +302,7 @@ impl Worker {
                 self.id = Some(claim.id);
                 // This revives a lost lease, as a grant that arrives late does.
                 self.lease =
-                    claim.token.map(|token| (token, Holder::new(swap.sent, TERM, Options::default())));
+                    claim.token.map(|token| (token, Holder::new(swap.sent, TTL, Options::default())));
             }
             Err(CasError::Refused(Refused::Ended)) => self.give_up(),
             Err(_) => {}

@@ -7,7 +7,7 @@ use synod_lease::holder::Reading;
 use synod_lease::table::{Acquire, Claim, Mode, Operation, Refused, Upkeep};
 use synod_transport::time::Instant;
 
-use super::table::{Numbered, TERM};
+use super::table::{Numbered, TTL};
 use super::{Rule, equal, require};
 
 pub(super) const RULES: [Rule; 9] = [
@@ -50,7 +50,7 @@ impl Leader {
     }
 
     fn acquire(&mut self, now: u64, owner: &str) -> Claim {
-        self.apply(now, Operation::Acquire(Acquire::new("a", owner, TERM))).unwrap()
+        self.apply(now, Operation::Acquire(Acquire::new("a", owner, TTL))).unwrap()
     }
 
     fn renew(&mut self, now: u64, claim: Claim) -> Result<Renewal, Refused> {
@@ -163,9 +163,9 @@ fn long_leases() -> Result<(), String> {
     equal(leader.holders(), "A".into())
 }
 
-fn rest() -> Result<(), String> {
+fn lock_delay() -> Result<(), String> {
     let mut leader = Leader::new();
-    let wanted = Acquire { rest: Duration::from_secs(5), ..Acquire::new("a", "A", TERM) };
+    let wanted = Acquire { lock_delay: Duration::from_secs(5), ..Acquire::new("a", "A", TTL) };
     leader.apply(0, Operation::Acquire(wanted.clone())).unwrap();
     leader.it.wait("B", Mode::Exclusive);
     leader.grantor.started(at(9), &leader.it.table, &mut leader.it.changed);

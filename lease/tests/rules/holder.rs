@@ -18,28 +18,28 @@ pub(super) const RULES: [Rule; 8] = [
     ("holders with the default options renew at different times", default_seed),
 ];
 
-const TERM: Duration = Duration::from_secs(10);
+const TTL: Duration = Duration::from_secs(10);
 
 fn at(ms: u64) -> Reading {
     Instant::from_millis(ms).into()
 }
 
 fn holder(seed: u64) -> Holder {
-    Holder::new(at(0), TERM, Options { drift_ppm: 0, seed })
+    Holder::new(at(0), TTL, Options { drift_ppm: 0, seed })
 }
 
 fn counts_from_the_request() -> Result<(), String> {
     let mut holder = holder(1);
     holder.sent(at(3000));
-    holder.renewed(at(3000), at(9000), TERM);
+    holder.renewed(at(3000), at(9000), TTL);
     equal(holder.left(at(9000)), Duration::from_secs(4))?;
     // The answer to an earlier request comes late.
-    holder.renewed(at(2000), at(9500), TERM);
+    holder.renewed(at(2000), at(9500), TTL);
     equal(holder.left(at(10_000)), Duration::from_secs(3))
 }
 
 fn drift() -> Result<(), String> {
-    let holder = Holder::new(at(0), TERM, Options { drift_ppm: 1000, seed: 1 });
+    let holder = Holder::new(at(0), TTL, Options { drift_ppm: 1000, seed: 1 });
     equal(holder.left(at(0)), Duration::from_millis(9990))?;
     equal(holder.state(at(9990)), State::Lost)
 }
@@ -55,7 +55,7 @@ fn sleep() -> Result<(), String> {
 fn stays_lost() -> Result<(), String> {
     let mut late = holder(1);
     late.sent(at(9000));
-    late.renewed(at(9000), at(10_001), TERM);
+    late.renewed(at(9000), at(10_001), TTL);
     equal(late.state(at(10_001)), State::Lost)?;
     let mut refused = holder(1);
     refused.lost();
@@ -99,7 +99,7 @@ fn renewals_are_spread() -> Result<(), String> {
 fn default_seed() -> Result<(), String> {
     let due = |start_us: u64| {
         let sent = Reading::from(Instant::from_nanos(1000 * start_us));
-        Holder::new(sent, TERM, Options::default()).due_in(sent)
+        Holder::new(sent, TTL, Options::default()).due_in(sent)
     };
     let times: std::collections::BTreeSet<_> = (0..1000).map(due).collect();
     require(times.len() > 15, || format!("only {} different times", times.len()))?;

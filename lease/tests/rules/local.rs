@@ -45,7 +45,7 @@ impl StateStore for Disk {
     }
 }
 
-const TERM: Duration = Duration::from_secs(10);
+const TTL: Duration = Duration::from_secs(10);
 
 fn at(seconds: u64) -> Instant {
     Instant::from_millis(1000 * seconds)
@@ -56,7 +56,7 @@ fn open(disk: &Disk, now: u64) -> Local<Disk> {
 }
 
 fn acquire(locks: &mut Local<Disk>, now: u64, owner: &str) -> Result<Claim, LocalError> {
-    locks.apply(at(now), &Operation::Acquire(Acquire::new("a", owner, TERM)))
+    locks.apply(at(now), &Operation::Acquire(Acquire::new("a", owner, TTL)))
 }
 
 /// A lease of 10 s is renewed at 5 s, and its holder crashes at 7 s. The lock is free at 15 s.
@@ -79,7 +79,7 @@ fn restart() -> Result<(), String> {
     // Time starts again with the process.
     let mut locks = open(&disk, 100);
     equal(acquire(&mut locks, 103, "B"), Err(LocalError::Restarted { left: Duration::from_secs(7) }))?;
-    require(acquire(&mut locks, 110, "B").is_ok(), || "not free after the longest term".into())?;
+    require(acquire(&mut locks, 110, "B").is_ok(), || "not free after the longest TTL".into())?;
     // A long lease that ended long ago doesn't count.
     let hour = Acquire::new("b", "B", Duration::from_secs(3600));
     let long = locks.apply(at(111), &Operation::Acquire(hour)).unwrap();
@@ -134,9 +134,9 @@ fn lengthened() -> Result<(), String> {
     let disk = Disk::default();
     let mut locks = open(&disk, 0);
     acquire(&mut locks, 0, "A").unwrap();
-    locks.apply(at(1), &Operation::Acquire(Acquire::new("a", "A", 12 * TERM))).unwrap();
-    require(acquire(&mut locks, 120, "B").is_err(), || "lost before its term".into())?;
-    equal(acquire(&mut open(&disk, 0), 20, "B"), Err(LocalError::Restarted { left: 10 * TERM }))
+    locks.apply(at(1), &Operation::Acquire(Acquire::new("a", "A", 12 * TTL))).unwrap();
+    require(acquire(&mut locks, 120, "B").is_err(), || "lost before its TTL".into())?;
+    equal(acquire(&mut open(&disk, 0), 20, "B"), Err(LocalError::Restarted { left: 10 * TTL }))
 }
 
 fn tokens_after_restarts() -> Result<(), String> {
@@ -164,7 +164,7 @@ fn writes() -> Result<(), String> {
     }
     equal(disk.0.borrow().1, before)?;
     disk.0.borrow_mut().2 = true;
-    let longer = Operation::Acquire(Acquire::new("b", "B", 2 * TERM));
+    let longer = Operation::Acquire(Acquire::new("b", "B", 2 * TTL));
     require(matches!(locks.apply(at(10_000), &longer), Err(LocalError::Store(_))), || "granted".into())?;
     equal(locks.table().claims("b").count(), 0)
 }
@@ -174,7 +174,7 @@ fn short_runs() -> Result<(), String> {
     for (is_killed, run_ms, runs) in [(false, 4000, 3), (true, 4000, 3), (false, 500, 20)] {
         let disk = Disk::default();
         acquire(&mut open(&disk, 0), 0, "A").unwrap();
-        let wanted = Operation::Acquire(Acquire::new("a", "B", TERM));
+        let wanted = Operation::Acquire(Acquire::new("a", "B", TTL));
         let gets_lock = |_: &u64| {
             let mut locks = open(&disk, 0);
             let is_granted =
@@ -195,14 +195,14 @@ fn long_lease_ended() -> Result<(), String> {
     for is_released in [false, true] {
         let disk = Disk::default();
         let mut locks = open(&disk, 0);
-        let leader = Acquire { rest: TERM, ..Acquire::new("leader", "A", TERM) };
+        let leader = Acquire { lock_delay: TTL, ..Acquire::new("leader", "A", TTL) };
         let leader = locks.apply(at(0), &Operation::Acquire(leader)).unwrap();
         let long = locks.apply(at(0), &Operation::Acquire(Acquire::new("backup", "B", hour))).unwrap();
         if is_released {
             locks.apply(at(1), &Operation::Release(long.id)).unwrap();
         }
         locks.renew(at(5), leader.id).unwrap();
-        let left = if is_released { 2 * TERM } else { hour };
+        let left = if is_released { 2 * TTL } else { hour };
         equal(acquire(&mut open(&disk, 0), 0, "C"), Err(LocalError::Restarted { left }))?;
     }
     Ok(())
@@ -213,7 +213,7 @@ fn read_only_store() -> Result<(), String> {
     let disk = Disk::default();
     let mut locks = open(&disk, 0);
     let claim = acquire(&mut locks, 0, "A").unwrap();
-    let long = locks.apply(at(0), &Operation::Acquire(Acquire::new("b", "B", 100 * TERM))).unwrap();
+    let long = locks.apply(at(0), &Operation::Acquire(Acquire::new("b", "B", 100 * TTL))).unwrap();
     disk.0.borrow_mut().2 = true;
     equal(locks.apply(at(1), &Operation::Release(long.id)), Ok(long))?;
     equal(locks.renew(at(5), claim.id), Ok(claim))?;

@@ -11,16 +11,16 @@
 //! - Thousands of leases that end together stop everything else (etcd 9360, 8096, vault 4079): a poll looks at no more
 //!   timers than allowed.
 //! - A new leader needs so long for its timers that the next election begins (etcd 9496, 9699): a new grantor gives every
-//!   lease a full term; it creates timers later.
-//! - Clients ask for renewals all the time after one has failed (etcd 9911): holders renew after about a third of the term,
+//!   lease a full TTL; it creates timers later.
+//! - Clients ask for renewals all the time after one has failed (etcd 9911): holders renew after about a third of the TTL,
 //!   at different times.
-//! - All renewals come at the same time (kubernetes 101652): holders renew after about a third of the term, at different
+//! - All renewals come at the same time (kubernetes 101652): holders renew after about a third of the TTL, at different
 //!   times.
 //! - Two leaders, because the holder counts from the answer (curator 980): a lease counts from when its request was sent.
 //! - Two leaders, because a clock stops while a computer is asleep (firezone 14143): a computer's sleep counts.
 //! - A lease without a token that a resource could check (dynamodb-lock-client 1, 62): each exclusive holder has a larger
 //!   token.
-//! - A session lasts twice as long as configured (consul 1172): a lease ends one term after the last renewal.
+//! - A session lasts twice as long as configured (consul 1172): a lease ends one TTL after the last renewal.
 //! - Renewing a lease that has ended seems to succeed (RedLock.net 68): only the log renews a lease that may have ended.
 //! - The work goes on after the lock was released (client-go 728, curator 727):
 //!   `lost_work_is_stopped_before_anybody_else_begins`.

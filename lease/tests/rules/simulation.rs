@@ -14,7 +14,7 @@ use super::{Rule, require};
 
 pub(crate) const RULES: [Rule; 1] = [("two holders are never valid at the same time", never_two_holders)];
 
-const TERM: Duration = Duration::from_secs(2);
+const TTL: Duration = Duration::from_secs(2);
 const NODES: usize = 3;
 const HOLDERS: usize = 4;
 const MILLISECOND: u64 = 1_000_000;
@@ -257,8 +257,7 @@ impl World {
             None => {
                 // Retries have the same owner, and each attempt to hold the lock has a new one.
                 let owner = format!("client {at}, attempt {}", client.attempt);
-                operation =
-                    Some(Operation::Acquire(Acquire { wait: true, ..Acquire::new("a", owner, TERM) }));
+                operation = Some(Operation::Acquire(Acquire { wait: true, ..Acquire::new("a", owner, TTL) }));
             }
         }
         if let Some(operation) = operation {
@@ -310,12 +309,12 @@ impl World {
             return Ok(());
         }
         match (answer, &mut client.holder) {
-            (Ok(claim), Some(holder)) => holder.renewed(sent.0, now, claim.term),
+            (Ok(claim), Some(holder)) => holder.renewed(sent.0, now, claim.ttl),
             (Ok(claim), None) => {
                 client.claim = Some(claim.id);
                 let Some(token) = claim.token else { return Ok(()) };
                 let seed = client.rng.next_u64();
-                client.holder = Some(Holder::new(sent.0, claim.term, Options { seed, ..DRIFT }));
+                client.holder = Some(Holder::new(sent.0, claim.ttl, Options { seed, ..DRIFT }));
                 let latest = self.latest_token;
                 self.latest_token = latest.max(token);
                 let is_valid = client.holder.as_ref().is_some_and(|holder| !holder.left(now).is_zero());

@@ -26,7 +26,7 @@ pub(super) const RULES: [Rule; 12] = [
     ("everything has a limit", limits),
 ];
 
-pub(super) const TERM: Duration = Duration::from_secs(10);
+pub(super) const TTL: Duration = Duration::from_secs(10);
 
 /// A table that counts its operations.
 #[derive(Default)]
@@ -44,11 +44,11 @@ impl Numbered {
     }
 
     pub(super) fn acquire(&mut self, owner: &str) -> Result<Claim, Refused> {
-        self.apply(&Operation::Acquire(Acquire::new("a", owner, TERM)))
+        self.apply(&Operation::Acquire(Acquire::new("a", owner, TTL)))
     }
 
     pub(super) fn wait(&mut self, owner: &str, mode: Mode) -> Claim {
-        let wanted = Acquire { wait: true, mode, ..Acquire::new("a", owner, TERM) };
+        let wanted = Acquire { wait: true, mode, ..Acquire::new("a", owner, TTL) };
         self.apply(&Operation::Acquire(wanted)).unwrap()
     }
 
@@ -73,16 +73,16 @@ fn retry() -> Result<(), String> {
 fn lengthen() -> Result<(), String> {
     let mut it = Numbered::default();
     let claim = it.acquire("A").unwrap();
-    let (term, rest) = (Duration::from_secs(120), Duration::from_secs(5));
-    let longer = Operation::Acquire(Acquire { rest, ..Acquire::new("a", "A", term) });
-    equal(it.apply(&longer), Ok(Claim { term, ..claim }))?;
-    equal(it.acquire("A"), Ok(Claim { term, ..claim }))?;
-    equal(it.acquire("B"), Err(Refused::Held { by: "A".into(), within: term + rest }))
+    let (ttl, lock_delay) = (Duration::from_secs(120), Duration::from_secs(5));
+    let longer = Operation::Acquire(Acquire { lock_delay, ..Acquire::new("a", "A", ttl) });
+    equal(it.apply(&longer), Ok(Claim { ttl, ..claim }))?;
+    equal(it.acquire("A"), Ok(Claim { ttl, ..claim }))?;
+    equal(it.acquire("B"), Err(Refused::Held { by: "A".into(), within: ttl + lock_delay }))
 }
 
 fn refusal() -> Result<(), String> {
     let mut it = Numbered::default();
-    let wanted = Acquire { rest: Duration::from_secs(2), ..Acquire::new("a", "A", TERM) };
+    let wanted = Acquire { lock_delay: Duration::from_secs(2), ..Acquire::new("a", "A", TTL) };
     let claim = it.apply(&Operation::Acquire(wanted)).unwrap();
     let held = Refused::Held { by: "A".into(), within: Duration::from_secs(12) };
     equal(it.acquire("B"), Err(held))?;
@@ -162,7 +162,7 @@ fn tokens() -> Result<(), String> {
                     Operation::Acquire(Acquire {
                         mode,
                         wait: rng.below(2) == 0,
-                        ..Acquire::new(name, owner, TERM)
+                        ..Acquire::new(name, owner, TTL)
                     })
                 }
             };
@@ -211,7 +211,7 @@ fn revoke() -> Result<(), String> {
     let waiting = it.wait("C", Mode::Exclusive);
     it.apply(&Operation::Revoke(waiting.id)).unwrap();
     equal(it.owners(), ("A".into(), String::new()))?;
-    // It still holds the lock until its term is over, because it may not know.
+    // It still holds the lock until its TTL is over, because it may not know.
     require(it.acquire("B").is_err(), || "two holders".into())?;
     it.apply(&Operation::Release(claim.id)).map(drop).map_err(|refused| refused.to_string())
 }
@@ -237,14 +237,14 @@ fn items() -> Result<(), String> {
 fn limits() -> Result<(), String> {
     let mut it = Numbered::default();
     let long = "x".repeat(MAX_NAME + 1);
-    let wanted = Acquire::new("a", "A", TERM);
+    let wanted = Acquire::new("a", "A", TTL);
     let wrong = [
         Acquire { name: long.clone(), ..wanted.clone() },
         Acquire { owner: long.clone(), ..wanted.clone() },
         Acquire { owner: String::new(), ..wanted.clone() },
-        Acquire { term: Duration::ZERO, ..wanted.clone() },
-        Acquire { term: Duration::MAX, ..wanted.clone() },
-        Acquire { rest: Duration::MAX, ..wanted },
+        Acquire { ttl: Duration::ZERO, ..wanted.clone() },
+        Acquire { ttl: Duration::MAX, ..wanted.clone() },
+        Acquire { lock_delay: Duration::MAX, ..wanted },
     ];
     for wanted in wrong {
         require(it.apply(&Operation::Acquire(wanted.clone())).is_err(), || format!("{wanted:?}"))?;
@@ -261,6 +261,6 @@ fn limits() -> Result<(), String> {
     for n in 1..MAX_QUEUE {
         it.wait(&format!("waiting {n}"), Mode::Shared);
     }
-    let one_more = Acquire { wait: true, ..Acquire::new("a", "B", TERM) };
+    let one_more = Acquire { wait: true, ..Acquire::new("a", "B", TTL) };
     require(it.apply(&Operation::Acquire(one_more)).is_err(), || "the queue is too long".into())
 }

@@ -102,7 +102,7 @@ pub trait Grants: Send + Sync {
     async fn hold(&self, wanted: &Acquire) -> Answer<()> {
         let answer = match self.ask(&wanted.name, Operation::Acquire(wanted.clone())).await? {
             Err(Refused::TooShort { least }) => {
-                self.ask(&wanted.name, Operation::Acquire(Acquire { term: least, ..wanted.clone() })).await?
+                self.ask(&wanted.name, Operation::Acquire(Acquire { ttl: least, ..wanted.clone() })).await?
             }
             answer => answer,
         };

@@ -46,14 +46,14 @@ struct Shared {
 }
 
 /// Subtracts a safety margin from a TTL, because work can't stop at the very moment when its lease ends.
-fn shorten(term: Duration) -> Duration {
-    term - (term / 20).min(Duration::from_millis(100))
+fn shorten(ttl: Duration) -> Duration {
+    ttl - (ttl / 20).min(Duration::from_millis(100))
 }
 
 impl Lease {
     /// A lease with the TTL `term`, counted from `sent`, when its request was sent.
-    pub(crate) fn new(clock: Clock, sent: Reading, term: Duration, seed: u64) -> Self {
-        let holder = Holder::new(sent, shorten(term), Options { seed, ..Options::default() });
+    pub(crate) fn new(clock: Clock, sent: Reading, ttl: Duration, seed: u64) -> Self {
+        let holder = Holder::new(sent, shorten(ttl), Options { seed, ..Options::default() });
         let waiting = BTreeMap::new();
         let shared =
             Shared { holder, told: State::Valid, end: None, renewal_error: None, waiting, waited: 0 };
@@ -103,9 +103,9 @@ impl Lease {
     }
 
     /// Records that the renewal sent at `sent` has succeeded, with the TTL `term`.
-    pub(crate) fn renewed(&self, sent: Reading, term: Duration) {
+    pub(crate) fn renewed(&self, sent: Reading, ttl: Duration) {
         let (mut shared, now) = self.look();
-        shared.holder.renewed(sent, now, shorten(term));
+        shared.holder.renewed(sent, now, shorten(ttl));
         shared.renewal_error = None;
     }
 

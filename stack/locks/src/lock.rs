@@ -56,7 +56,7 @@ impl Lock {
     pub async fn renew(&self) -> Result<(), LockError> {
         let sent = self.held.lease.sent();
         let claim = self.note(retry(|| self.grants.ask(&self.name, Operation::Renew(self.id))).await)?;
-        self.held.lease.renewed(sent, claim.term);
+        self.held.lease.renewed(sent, claim.ttl);
         if self.left().is_zero() { Err(LockError::Lost) } else { Ok(()) }
     }
 

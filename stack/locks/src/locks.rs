@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::Stream;
 use futures_util::stream::try_unfold;
 use synod_lease::holder::Reading;
-use synod_lease::table::{Acquire, MIN_TERM, Mode, Refused};
+use synod_lease::table::{Acquire, MIN_TTL, Mode, Refused};
 use tokio::time::timeout;
 
 use crate::environment::Environment;
@@ -92,7 +92,7 @@ impl Locks {
     /// lease by at most that much.
     #[must_use]
     pub fn with_ttl(mut self, ttl: Duration) -> Self {
-        self.wanted.term = ttl;
+        self.wanted.ttl = ttl;
         self
     }
 
@@ -107,7 +107,7 @@ impl Locks {
     /// the resource can't check [tokens](Held::token).
     #[must_use]
     pub fn with_lock_delay(mut self, delay: Duration) -> Self {
-        self.wanted.rest = delay;
+        self.wanted.lock_delay = delay;
         self
     }
 
@@ -377,7 +377,7 @@ impl Locks {
     async fn request_once(&self, name: &str) -> Result<Lock, LockError> {
         let wanted = Acquire { wait: false, ..self.wanted(name)? };
         let owner = self.owner(true)?;
-        let hold = Acquire::new(format!("{name}{MINIMUM_HOLD}"), owner, self.minimum_hold.max(MIN_TERM));
+        let hold = Acquire::new(format!("{name}{MINIMUM_HOLD}"), owner, self.minimum_hold.max(MIN_TTL));
         let lock = self.request(wanted).await?;
         if let Err(error) = retry(|| self.grants.hold(&hold)).await {
             if !matches!(error, LockError::Refused(_)) {

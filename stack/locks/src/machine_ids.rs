@@ -179,7 +179,7 @@ async fn outwait_lost_cluster<L: Layout>(locks: &Locks, lost_at: Duration) -> Po
     let mut end = lost_at.saturating_add(LOST_CEILINGS);
     if !locks.is_exempt {
         // A longer window ends with the lost lease, which is over by now.
-        end = end.max(System.wall().min(lost_at.saturating_add(locks.wanted.term)) + MAX_SKEW);
+        end = end.max(System.wall().min(lost_at.saturating_add(locks.wanted.ttl)) + MAX_SKEW);
     }
     // If the clock is further behind, the generator treats that as a step back.
     let wait = end.saturating_sub(System.wall()).min(LOST_CEILINGS);

@@ -47,7 +47,7 @@ impl Locks {
             Some(Ok((claim, token, sent))) => {
                 // Those who share a lock have the same token, but shouldn't renew it at the same time.
                 let seed = self.environment.random().unwrap_or(token);
-                let lease = Arc::new(Lease::new(Arc::clone(&self.clock), sent, claim.term, seed));
+                let lease = Arc::new(Lease::new(Arc::clone(&self.clock), sent, claim.ttl, seed));
                 let (returned, release) = oneshot::channel();
                 let held = Held {
                     lease: Arc::clone(&lease),
@@ -101,7 +101,7 @@ impl Locks {
             Some(id) => self.grants.ask(&wanted.name, Operation::Release(id)),
             None => withdraw(),
         };
-        report_release(&wanted.name, retry_for(wanted.term.max(DEFAULT_TIMEOUT), remove).await);
+        report_release(&wanted.name, retry_for(wanted.ttl.max(DEFAULT_TIMEOUT), remove).await);
     }
 
     /// Returns the claim, its token, and when the request was sent. Sets `is_in_doubt` while an attempt without an answer may have made a claim.
@@ -127,7 +127,7 @@ impl Locks {
             match answer {
                 Ok(Ok(claim)) => {
                     if let Some(token) = claim.token {
-                        let is_late = (self.clock)().fastest_since(sent) > claim.term / 3;
+                        let is_late = (self.clock)().fastest_since(sent) > claim.ttl / 3;
                         if !is_late || late_grants == MAX_LATE_GRANTS {
                             return Ok((claim, token, sent));
                         }
@@ -182,7 +182,7 @@ impl Locks {
             }
             histogram!("synod_lock_seconds_left_at_renewal").record(lease.left());
             // Don't wait for the answer beyond the lease's next change of state, which the work must learn of at once.
-            let (sent, limit) = (lease.sent(), claim.term / 6);
+            let (sent, limit) = (lease.sent(), claim.ttl / 6);
             let renewal = timeout(limit.min(changes_in), self.grants.ask(name, Operation::Renew(claim.id)));
             let answer = tokio::select! {
                 () = lease.finished() => return,
@@ -190,7 +190,7 @@ impl Locks {
             };
             let error = match answer {
                 Ok(Ok(Ok(claim))) => {
-                    lease.renewed(sent, claim.term);
+                    lease.renewed(sent, claim.ttl);
                     continue;
                 }
                 Ok(Ok(Err(refused))) => {

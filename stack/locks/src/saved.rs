@@ -44,7 +44,7 @@ impl SavedValues {
     pub fn save(&mut self, table: &Table, by: Id, number: u64, value: Vec<u8>) -> Result<Claim, Refused> {
         let entry = table.get(by).filter(|entry| entry.token().is_some()).ok_or(Refused::Ended)?;
         check_len("the saved value", value.len(), MAX_ITEM)?;
-        let claim = Claim { id: by, token: entry.token(), term: entry.term() };
+        let claim = Claim { id: by, token: entry.token(), ttl: entry.ttl() };
         let before = self.0.get(entry.name());
         // A request can arrive late, after the next one.
         if before.is_some_and(|before| before.by == by && before.number > number) {

@@ -89,7 +89,7 @@ impl<L: Layout> Snowflakes<L> {
         let locks = locks.as_locks();
         // Keep the window below the TTL. Then a crashed holder's ceiling has passed when its lease ends, and the next holder needn't wait.
         let lease = NumberLease {
-            window: MAX_WINDOW.min(locks.wanted.term * 2 / 3),
+            window: MAX_WINDOW.min(locks.wanted.ttl * 2 / 3),
             locks: locks.clone(),
             name: name.to_owned(),
         };

@@ -50,7 +50,7 @@ impl Queues {
                 unmoved += usize::from(before.is_some());
                 let since = before.map_or(now, |waiter| waiter.since);
                 // Other clients skip a waiter that hasn't confirmed its grant within an eighth of its TTL, or half a second.
-                let longest = if is_expiring { 2 * POLL } else { (entry.term() / 16).max(5 * POLL) };
+                let longest = if is_expiring { 2 * POLL } else { (entry.ttl() / 16).max(5 * POLL) };
                 let interval =
                     idle_interval(now - since).min(longest).max(POLL.min(QUICK_POLL * (place + 1)));
                 self.waiting.insert(id, Waiter { place, since, interval });

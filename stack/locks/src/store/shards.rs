@@ -87,13 +87,13 @@ impl Shards {
         Ok((Contents::decode(key, stored.value.as_deref())?, stored.moment()))
     }
 
-    async fn check_ttl(&self, Acquire { name, term, .. }: &Acquire) -> Result<(), LockError> {
+    async fn check_ttl(&self, Acquire { name, ttl, .. }: &Acquire) -> Result<(), LockError> {
         let max_ttl = self.store.max_ttl();
-        if *term <= max_ttl || self.read_once(key_of(name)).await?.epoch.is_zero() {
+        if *ttl <= max_ttl || self.read_once(key_of(name)).await?.epoch.is_zero() {
             return Ok(());
         }
         Err(LockError::Unusable(format!(
-            "the TTL of {term:?} exceeds the store's `max_ttl` of {max_ttl:?}: shorten the TTL, which doesn't limit how long \
+            "the TTL of {ttl:?} exceeds the store's `max_ttl` of {max_ttl:?}: shorten the TTL, which doesn't limit how long \
                 the work may take, or raise `max_ttl` in the store's builder in all programs that share these locks"
         )))
     }
@@ -145,7 +145,7 @@ impl Grants for Shards {
                 () = sleep(pause) => {}
             },
         }
-        Ok(Ok(Claim { id, token: None, term: Duration::ZERO }))
+        Ok(Ok(Claim { id, token: None, ttl: Duration::ZERO }))
     }
 
     async fn withdraw(&self, wanted: &Acquire) -> Answer {

@@ -63,7 +63,7 @@ impl Grants for Cluster {
     }
 
     async fn wait(&self, _name: &str, id: Id) -> Answer {
-        let waits = Claim { id, token: None, term: Duration::ZERO };
+        let waits = Claim { id, token: None, ttl: Duration::ZERO };
         Ok(self.waiting.ask(id).await?.unwrap_or(Ok(waits)))
     }
 

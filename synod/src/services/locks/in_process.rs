@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use synod_lease::grantor::Clock;
 use synod_lease::local::{Local, LocalError};
-use synod_lease::table::{Acquire, Claim, Id, MIN_TERM, Operation, Refused, Table};
+use synod_lease::table::{Acquire, Claim, Id, MIN_TTL, Operation, Refused, Table};
 use synod_locks::internal::{
     Answer, Grants, POLL, SavedValues, holders, page, read_clocks, revoke_lease, unavailable,
 };
@@ -58,7 +58,7 @@ impl Hold {
     fn holders(&self, name: &str) -> Vec<LockHolder> {
         let (mut table, token) =
             (Table::default(), u64::try_from(self.during.start.as_micros()).unwrap_or(u64::MAX));
-        let claim = Operation::Acquire(Acquire::new(name, &*self.owner, MIN_TERM));
+        let claim = Operation::Acquire(Acquire::new(name, &*self.owner, MIN_TTL));
         // No lock can have a name or an owner that is refused here.
         table.apply(token, &claim, &mut Vec::new()).map_or_default(|_| holders(&table, name))
     }
@@ -73,7 +73,7 @@ impl State {
             return Ok(Err(Refused::Held { by: owner.clone(), within: during.end - during.start }));
         }
         let now = Environment::default().wall_clock();
-        holds.insert(wanted.name, Hold { owner: wanted.owner, during: now..now.saturating_add(wanted.term) });
+        holds.insert(wanted.name, Hold { owner: wanted.owner, during: now..now.saturating_add(wanted.ttl) });
         Ok(Ok(self.store_holds(&holds)?))
     }
 
@@ -170,12 +170,12 @@ impl Grants for InProcess {
     async fn wait(&self, name: &str, id: Id) -> Answer {
         let passed_on = self.passed_on.notified();
         let answer = self.ask(name, Operation::Renew(id)).await;
-        let Ok(Ok(Claim { token: None, term, .. })) = answer else { return answer };
+        let Ok(Ok(Claim { token: None, ttl, .. })) = answer else { return answer };
         let next =
             self.with(|state, now| Some(state.local.poll(now).ok()??.since(now))).await.unwrap_or_default();
         tokio::select! {
             () = passed_on => {}
-            () = sleep(next.min(term / 3).max(Duration::from_millis(1))) => {}
+            () = sleep(next.min(ttl / 3).max(Duration::from_millis(1))) => {}
         }
         answer
     }

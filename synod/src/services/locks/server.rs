@@ -7,7 +7,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use synod_lease::grantor::Renewal;
-use synod_lease::table::{Claim, Id, MAX_TERM, Operation, Refused};
+use synod_lease::table::{Claim, Id, MAX_TTL, Operation, Refused};
 use synod_locks::LockHolder;
 use synod_locks::internal::{RESERVED, holders, is_exempt, is_minimum_hold, page};
 use synod_node::Consistency;
@@ -178,13 +178,13 @@ impl LockServer {
     async fn execute(&self, operation: Operation) -> Answer {
         match operation {
             Operation::Acquire(wanted) if wanted.name == RESERVED => {
-                Some(Err(Refused::Held { by: "Synod".to_owned(), within: MAX_TERM }))
+                Some(Err(Refused::Held { by: "Synod".to_owned(), within: MAX_TTL }))
             }
             // No answer has room for the reason, so the client repeats the operation until it comes alone.
             operation if self.is_too_long(&operation) => None,
             Operation::Renew(id) => self.renew(id, false).await,
             Operation::Revoke(id) => self.revoke(id).await,
-            Operation::Acquire(wanted) if wanted.term < self.min_ttl => {
+            Operation::Acquire(wanted) if wanted.ttl < self.min_ttl => {
                 Some(Err(Refused::TooShort { least: self.min_ttl }))
             }
             operation => self.propose(LockCommand::Do(operation)).await,
@@ -195,7 +195,7 @@ impl LockServer {
         let (Operation::Acquire(wanted), Some(most)) = (operation, self.suspension.max_ttl) else {
             return false;
         };
-        wanted.term.saturating_add(wanted.rest) > most && !is_exempt(&wanted.owner)
+        wanted.ttl.saturating_add(wanted.lock_delay) > most && !is_exempt(&wanted.owner)
     }
 
     async fn renew(&self, id: Id, waits: bool) -> Answer {

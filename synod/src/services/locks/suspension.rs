@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use synod_lease::table::{Acquire, Claim, Id, MAX_TERM, MIN_TERM, Mode, Operation};
+use synod_lease::table::{Acquire, Claim, Id, MAX_TTL, MIN_TTL, Mode, Operation};
 use synod_locks::internal::{RESERVED, is_exempt};
 use synod_node::Consistency;
 use tokio::sync::Mutex;
@@ -92,12 +92,12 @@ impl Suspension {
             let cluster = self.cluster();
             let read = move |locks: &LockTable| {
                 let ttls =
-                    locks.table.claims(RESERVED).filter_map(|(id, _)| Some(locks.table.get(id)?.term()));
+                    locks.table.claims(RESERVED).filter_map(|(id, _)| Some(locks.table.get(id)?.ttl()));
                 (locks.saved.get(RESERVED) == Some(cluster)).then(|| ttls.max())
             };
             // A read fails while the replica is stalled, and in a cluster that can't have locks yet.
             if let Ok(ttl) = self.log.read_locks(Consistency::Stale, read).await {
-                let is_unlimited = ttl == Some(Some(MAX_TERM)) && self.max_ttl.is_none_or(|it| it < MAX_TERM);
+                let is_unlimited = ttl == Some(Some(MAX_TTL)) && self.max_ttl.is_none_or(|it| it < MAX_TTL);
                 group.changes.health.set(Cause::LocksSuspended, is_unlimited);
                 match self.max_ttl {
                     _ if ttl == Some(None) => return,
@@ -174,10 +174,14 @@ impl Suspension {
     /// Claims the reserved name for this time, or for as long as any lease can keep a lock closed.
     async fn claim(&self, time: Duration) -> Result<Claim, Response> {
         let owner = self.environment.random().map_err(|error| Response::NotDone(error.to_string()))?;
-        let wanted = Acquire::new(RESERVED, owner.to_string(), time.clamp(MIN_TERM, MAX_TERM));
-        let rest = time.saturating_sub(MAX_TERM).min(MAX_TERM);
-        self.propose(LockCommand::Do(Operation::Acquire(Acquire { mode: Mode::Shared, rest, ..wanted })))
-            .await
+        let wanted = Acquire::new(RESERVED, owner.to_string(), time.clamp(MIN_TTL, MAX_TTL));
+        let lock_delay = time.saturating_sub(MAX_TTL).min(MAX_TTL);
+        self.propose(LockCommand::Do(Operation::Acquire(Acquire {
+            mode: Mode::Shared,
+            lock_delay,
+            ..wanted
+        })))
+        .await
     }
 
     async fn propose(&self, command: LockCommand) -> Result<Claim, Response> {

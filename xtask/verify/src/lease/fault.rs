@@ -9,11 +9,11 @@ synod_plant::faults! {
 
     /// Says yes to a longer term, but keeps the first one.
     KeepTerm = "keep-term" breaks "asking again lengthens a lease, and never shortens it"
-        edit("table::acquire", "entry.term.max(wanted.term)", "entry.term");
+        edit("table::acquire", "entry.ttl.max(wanted.ttl)", "entry.ttl");
 
     /// Says only how long the term is, although the lock rests afterwards.
     ForgetRest = "forget-rest" breaks "a refusal names the holder"
-        edit("table::turn", "entry.term.saturating_add(entry.rest)", "entry.term");
+        edit("table::turn", "entry.ttl.saturating_add(entry.lock_delay)", "entry.ttl");
 
     /// Grants the second claim together with the first, even if one of them is exclusive.
     GrantTwo = "grant-two" breaks "claims are granted in order, and only shared ones together"
@@ -79,7 +79,7 @@ synod_plant::faults! {
 
     /// Grants a lock at once after its holder has disappeared.
     NoRest = "no-rest" breaks "a lock rests after its holder has disappeared"
-        edit("table::expire", "!entry.rest.is_zero()", "false");
+        edit("table::expire", "!entry.lock_delay.is_zero()", "false");
 
     /// Lets claims wait for somebody who is gone.
     WaitForever = "wait-forever" breaks "a waiting claim ends too"
@@ -93,11 +93,11 @@ synod_plant::faults! {
 
     /// Counts from the answer.
     CountFromAnswer = "count-from-answer" breaks "a lease counts from when its request was sent"
-        edit("holder::renewed", "self.restart(sent, term)", "self.restart(now, term)");
+        edit("holder::renewed", "self.restart(sent, ttl)", "self.restart(now, ttl)");
 
     /// Trusts all clocks to run equally fast.
     EqualClocks = "equal-clocks" breaks "a lease allows for clocks that run differently"
-        edit("holder::restart", "term.saturating_sub(term.saturating_mul(self.drift_ppm.min(1_000_000)) / 1_000_000)", "term");
+        edit("holder::restart", "ttl.saturating_sub(ttl.saturating_mul(self.drift_ppm.min(1_000_000)) / 1_000_000)", "ttl");
 
     /// Renews a lease although somebody wants the lock back.
     IgnoreRecall = "ignore-recall" breaks "a revoked lease is at risk until it ends"
@@ -137,7 +137,7 @@ synod_plant::faults! {
 
     /// Continues the term at the first renewal, and not at the last.
     IgnoreRenewals = "ignore-renewals" breaks "a lease ends one term after the last renewal"
-        edit("grantor::renew", "self.measure(id.slot, now, entry.term());", "");
+        edit("grantor::renew", "self.measure(id.slot, now, entry.ttl());", "");
 
     /// Grants locks at once after a restart.
     OpenAtOnce = "open-at-once" breaks "a restarted process waits for the leases of the previous one"
@@ -169,7 +169,7 @@ synod_plant::faults! {
 
     /// Stores only the term with which a lock was first acquired.
     StoreFirstTerm = "store-first-term" breaks "a restarted process waits for a lengthened lease"
-        edit("table::closed_for", "self.term.max(wanted.term)", "self.term");
+        edit("table::closed_for", "self.ttl.max(wanted.ttl)", "self.ttl");
 
     /// Starts the wait after a crash again with each process.
     WaitAgain = "wait-again" breaks "short-lived processes add up their waits"
@@ -215,7 +215,7 @@ synod_plant::faults! {
 
     /// Continues a watch although a renewal may have been lost.
     KeepElapsed = "keep-elapsed" breaks "a new epoch restarts the wait for a lease"
-        edit("table::forget_elapsed", "entry.term", "entry.left");
+        edit("table::forget_elapsed", "entry.ttl", "entry.left");
 
     /// Takes the grant of a waiter for abandoned although it is in use.
     AbandonConfirmed = "abandon-confirmed" breaks "waiters that have exited block nobody"
