@@ -35,6 +35,7 @@
 mod chunks;
 mod limits;
 mod operation;
+mod queue;
 mod slots;
 
 use core::ops::Bound;
@@ -49,9 +50,11 @@ pub use limits::{
     MAX_CLAIMS, MAX_ITEM, MAX_ITEMS, MAX_NAME, MAX_QUEUE, MAX_TTL, MIN_TTL, Refused, check_len,
 };
 pub use operation::{Acquire, Claim, Id, Mode, Operation, Timer, Upkeep};
+use queue::Queue;
 use slots::Slots;
 
-/// All claims on all locks. An operation takes at most `O(log n)` for n names, and `O(q)` for the q claims on the same name.
+/// All claims on all locks. For n names and q claims on a name, asking for a lock and passing it on take `O(log n + log q)`.
+/// Leaving the middle of a queue, a transfer and a refusal take up to `O(q)`.
 ///
 /// A clone shares its memory with the original, and copies one pointer for 128 claims. So a snapshot doesn't pause a large table.
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
@@ -60,7 +63,7 @@ pub struct Table {
     entries: Slots<Entry>,
     grantor: u64,
     /// The claims on each name, in order. Invariant: no queue is empty.
-    queues: CowMap<Arc<str>, Vec<u32>>,
+    queues: CowMap<Arc<str>, Queue>,
 }
 
 /// What a request for a lock leads to.
@@ -240,7 +243,7 @@ impl Table {
 
     /// The claims on a name, in the order in which they are granted.
     pub fn claims(&self, name: &str) -> impl Iterator<Item = (Id, &Entry)> {
-        let slots = self.queues.get(name).into_iter().flatten();
+        let slots = self.queues.get(name).into_iter().flat_map(Queue::slots);
         slots.filter_map(|slot| self.entry(*slot).map(|entry| (entry.claim(*slot).id, entry)))
     }
 
@@ -299,23 +302,29 @@ impl Table {
     /// What a request for a lock leads to, without changing anything.
     pub(crate) fn turn(&self, wanted: &Acquire) -> Result<Turn, Refused> {
         wanted.check()?;
-        let claims = || self.claims(&wanted.name);
-        if let Some((id, earlier)) = claims().find(|(_, entry)| *entry.owner == *wanted.owner) {
+        let queue = self.queues.get(&*wanted.name);
+        let own = queue.and_then(|queue| queue.find(&wanted.owner, |slot| owner_in(&self.entries, slot)));
+        if let Some((slot, earlier)) = own.and_then(|slot| Some((slot, self.entry(slot)?))) {
             let wants_more = (earlier.mode, wanted.mode) == (Mode::Shared, Mode::Exclusive);
-            return if wants_more { Err(Refused::Upgrade) } else { Ok(Turn::Again(id)) };
+            return if wants_more { Err(Refused::Upgrade) } else { Ok(Turn::Again(earlier.claim(slot).id)) };
         }
-        check_len("the number of claims on a name", claims().count() + 1, MAX_QUEUE)?;
+        check_len("the number of claims on a name", queue.map_or(0, |it| it.slots().len()) + 1, MAX_QUEUE)?;
         check_len("the number of claims", self.len() + 1, MAX_CLAIMS)?;
-        let first = claims().next().map(|(_, first)| first);
-        if claims().all(|(_, entry)| (entry.mode, wanted.mode) == (Mode::Shared, Mode::Shared)) {
-            return Ok(Turn::Now { shared: first.and_then(Entry::token) });
+        let Some(last) = queue.and_then(|queue| self.entry(*queue.slots().back()?)) else {
+            return Ok(Turn::Now { shared: None });
+        };
+        // If the last claim is granted, nobody waits.
+        if last.token.is_some() && (last.mode, wanted.mode) == (Mode::Shared, Mode::Shared) {
+            return Ok(Turn::Now { shared: last.token });
         }
-        let holders = claims().take_while(|(_, entry)| entry.token.is_some());
-        let within = holders.map(|(_, entry)| entry.ttl.saturating_add(entry.lock_delay)).max();
-        match first.zip(within).filter(|_| !wanted.wait) {
-            None => Ok(Turn::Later),
-            Some((first, within)) => Err(Refused::Held { by: first.owner.to_string(), within }),
+        if wanted.wait {
+            return Ok(Turn::Later);
         }
+        let holders =
+            || self.claims(&wanted.name).map(|(_, entry)| entry).take_while(|it| it.token.is_some());
+        let by = holders().next().map_or_default(|first| first.owner.to_string());
+        let within = holders().map(|entry| entry.ttl.saturating_add(entry.lock_delay)).max();
+        Err(Refused::Held { by, within: within.unwrap_or_default() })
     }
 
     fn acquire(&mut self, index: u64, wanted: &Acquire, changed: &mut Vec<u32>) -> Result<Claim, Refused> {
@@ -351,8 +360,8 @@ impl Table {
         let claim = entry.claim(self.entries.next_slot());
         self.entries.insert(entry);
         match self.queues.get_mut(&name) {
-            Some(queue) => queue.push(claim.id.slot),
-            None => drop(self.queues.insert(name, vec![claim.id.slot])),
+            Some(queue) => queue.push(claim.id.slot, |slot| owner_in(&self.entries, slot)),
+            None => drop(self.queues.insert(name, Queue::of(claim.id.slot))),
         }
         changed.push(claim.id.slot);
         Ok(claim)
@@ -364,6 +373,7 @@ impl Table {
         if self.claims(&name).any(|(_, entry)| *entry.owner == *to) {
             return Err(Refused::Owner);
         }
+        self.queues.get_mut(&name).into_iter().for_each(Queue::forget_owners);
         let entry = self.find_mut(id)?;
         entry.owner = to.into();
         entry.claimed = index;
@@ -379,6 +389,7 @@ impl Table {
     fn expire(&mut self, index: u64, slot: u32, changed: &mut Vec<u32>) {
         match self.entries.get_mut(slot) {
             Some(entry) if entry.token.is_some() && !entry.lock_delay.is_zero() => {
+                self.queues.get_mut(&entry.name).into_iter().for_each(Queue::forget_owners);
                 entry.owner = Box::default();
                 entry.claimed = index;
                 entry.ttl = core::mem::take(&mut entry.lock_delay);
@@ -392,11 +403,16 @@ impl Table {
 
     /// Removes a claim, and grants those that waited for it.
     fn remove(&mut self, index: u64, slot: u32, changed: &mut Vec<u32>) {
-        let Some(Entry { name, .. }) = self.entries.remove(slot) else { return };
+        let Some(Entry { name, owner, token, .. }) = self.entries.remove(slot) else { return };
         let Some(queue) = self.queues.get_mut(&name) else { return };
-        queue.retain(|it| *it != slot);
+        queue.remove(slot, &owner);
+        let first = queue.slots().front().and_then(|slot| self.entries.get(*slot));
+        if token.is_some() && first.is_some_and(|first| first.token.is_some()) {
+            // Others still share the lock, so the first waiter goes on waiting.
+            return;
+        }
         let (mut all_shared, mut token) = (true, index);
-        for (position, slot) in queue.iter().enumerate() {
+        for (position, slot) in queue.slots().iter().enumerate() {
             let Some(entry) = self.entries.get_mut(*slot) else { continue };
             all_shared &= entry.mode == Mode::Shared;
             if position > 0 && !all_shared {
@@ -410,8 +426,12 @@ impl Table {
                 changed.push(*slot);
             }
         }
-        if queue.is_empty() {
+        if queue.slots().is_empty() {
             self.queues.remove(&name);
         }
     }
+}
+
+fn owner_in(entries: &Slots<Entry>, slot: u32) -> &str {
+    entries.get(slot).map_or("", Entry::owner)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synod_lease::fence::Gate;
-use synod_lease::table::{Acquire, Operation, Table};
+use synod_lease::table::{Acquire, Mode, Operation, Table};
 
 #[test]
 fn a_damaged_table_is_rejected() {
@@ -59,4 +59,37 @@ fn a_restored_gate_rejects_earlier_holders_whatever_it_has_counted() {
     let mut gate: Gate = postcard::from_bytes(&postcard::to_stdvec(&(34_u64, u64::MAX)).unwrap()).unwrap();
     assert_eq!(gate.admit(33).unwrap_err().latest, 34);
     assert_eq!(gate.rejected(), u64::MAX);
+}
+
+/// A restored table has no index of owners, so it answers by scanning its queue.
+#[test]
+fn a_long_queue_answers_like_one_that_was_just_restored() {
+    let (mut table, mut rng) = (Table::default(), synod_transport::rng::Rng::new(1));
+    let mut longest = 0;
+    for index in 1..1500 {
+        let owner = format!("owner {}", rng.below(40));
+        let claims = Vec::from_iter(table.claims("a").map(|(id, _)| id));
+        let any = claims.get(usize::try_from(rng.below(30)).unwrap()).copied();
+        let operation = match (rng.below(20), any) {
+            (0, Some(id)) => Operation::Transfer { id, to: owner },
+            (1..=4, Some(id)) => Operation::Release(id),
+            (5..=8, Some(_)) => Operation::Release(claims[0]),
+            (kind, _) => {
+                let mode = if kind % 4 == 0 { Mode::Exclusive } else { Mode::Shared };
+                Operation::Acquire(Acquire {
+                    wait: true,
+                    mode,
+                    ..Acquire::new("a", owner, Duration::from_secs(5))
+                })
+            }
+        };
+        let mut restored: Table = postcard::from_bytes(&postcard::to_stdvec(&table).unwrap()).unwrap();
+        let expected = restored.apply(index, &operation, &mut Vec::new());
+        assert_eq!(table.apply(index, &operation, &mut Vec::new()), expected, "{operation:?}");
+        let modes = Vec::from_iter(table.claims("a").map(|(_, it)| it.mode()));
+        let granted = modes.iter().take_while(|it| **it == Mode::Shared).count().max(1).min(modes.len());
+        assert_eq!(table.claims("a").filter(|(_, it)| it.token().is_some()).count(), granted, "{modes:?}");
+        longest = longest.max(modes.len());
+    }
+    assert!(longest > 20, "{longest}");
 }

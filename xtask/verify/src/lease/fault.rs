@@ -5,7 +5,7 @@ synod_plant::faults! {
 
     /// Takes a retry for another request.
     ForgetRequests = "forget-requests" breaks "a retry returns the same token"
-        edit("table::turn", "*entry.owner == *wanted.owner", "false");
+        edit("table::turn", "own.and_then(|slot| Some((slot, self.entry(slot)?)))", "own.and_then(|slot| Some((slot, self.entry(slot)?))).filter(|_| false)");
 
     /// Says yes to a longer term, but keeps the first one.
     KeepTerm = "keep-term" breaks "asking again lengthens a lease, and never shortens it"
@@ -21,7 +21,7 @@ synod_plant::faults! {
 
     /// Shares a lock that its holder wants alone.
     ShareAnyway = "share-anyway" breaks "each exclusive holder has a larger token"
-        edit("table::turn", "(entry.mode, wanted.mode) == (Mode::Shared, Mode::Shared)", "wanted.mode == Mode::Shared");
+        edit("table::turn", "(last.mode, wanted.mode) == (Mode::Shared, Mode::Shared)", "wanted.mode == Mode::Shared");
 
     /// Gives the new owner the token of the old one, so a resource can't tell them apart.
     SameToken = "same-token" breaks "a transferred claim belongs to the new owner only"
