@@ -6,3 +6,6 @@
 
 # `Options::new` of synod-replica takes an `Authentication`.
 /synod_replica/ s/(Options::new\([^;]*, start)\)/\1, synod_replica::Authentication::trusted_network())/
+
+# `Local` of synod-lease reads the clock itself.
+/synod_lease::local/ { s/, System\.monotonic\(\)\)/)/g; s/\(System\.monotonic\(\), /(/g }

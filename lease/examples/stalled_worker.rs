@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use synod_lease::fence::{Gate, Stale};
 use synod_lease::holder::{Holder, Options, State};
-use synod_lease::local::Local;
-use synod_lease::table::{Acquire, Operation};
+use synod_lease::{Lease, Local};
 use synod_transport::store::MemStateStore;
 use synod_transport::time::{ManualTime, TimeSource as _};
 
@@ -37,18 +36,21 @@ struct Worker {
     token: u64,
 }
 
-fn start(locks: &mut Local<MemStateStore>, clock: &ManualTime, name: &str) -> Result<Worker, Box<dyn Error>> {
+fn start(
+    locks: &mut Local<MemStateStore, &ManualTime>,
+    clock: &ManualTime,
+    name: &str,
+) -> Result<Worker, Box<dyn Error>> {
     let sent = clock.monotonic();
-    let claim = locks.apply(sent, &Operation::Acquire(Acquire::new("report", name, TTL)))?;
-    let token = claim.token.ok_or("the claim only waits in the queue")?;
+    let Lease { token, ttl, .. } = locks.acquire("report", name, TTL)?;
     println!("{name} has the lock, with token {token}");
-    Ok(Worker { holder: Holder::new(sent.into(), claim.ttl, Options::default()), token })
+    Ok(Worker { holder: Holder::new(sent.into(), ttl, Options::default()), token })
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
     let clock = ManualTime::default();
     // This store suits a demonstration only: its tokens start again with each process.
-    let mut locks = Local::open(MemStateStore::default(), clock.monotonic())?;
+    let mut locks = Local::with_clock(MemStateStore::default(), &clock)?;
     let mut report = Report::default();
 
     let first = start(&mut locks, &clock, "worker 1")?;

@@ -8,9 +8,8 @@ use std::sync::{Mutex, PoisonError};
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-use synod_lease::local::{Local, LocalError};
 use synod_lease::table::{Acquire, Claim, Operation};
-use synod_transport::time::{System, TimeSource as _};
+use synod_lease::{Local, LocalError};
 use synod_wal::FileStateStore;
 
 /// All threads share this.
@@ -21,7 +20,7 @@ struct Locks {
 impl Locks {
     fn apply(&self, operation: &Operation) -> Result<Claim, LocalError> {
         let mut local = self.local.lock().unwrap_or_else(PoisonError::into_inner);
-        local.apply(System.monotonic(), operation)
+        local.apply(operation)
     }
 
     /// Joins the queue and waits for its turn. Repeating the request also renews it.
@@ -46,7 +45,7 @@ impl Locks {
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let store = FileStateStore::open(std::env::temp_dir().join("synod-lease-example"))?;
-    let locks = Locks { local: Mutex::new(Local::open(store, System.monotonic())?) };
+    let locks = Locks { local: Mutex::new(Local::open(store)?) };
     scope(|scope| {
         let workers = ["worker 1", "worker 2", "worker 3"].map(|owner| {
             let locks = &locks;

@@ -8,3 +8,5 @@ pub mod holder;
 pub mod local;
 pub mod table;
 pub mod wheel;
+
+pub use local::{Lease, Local, LocalError};

@@ -4,12 +4,14 @@
 //! knows who held a lock. So `Local` grants nothing until a lease that was renewed just before the restart would be over. The longest TTL
 //! counts, so limit the TTLs that you accept from others. Only two numbers are stored for that, and they are written rarely.
 //!
-//! At most once a second, a call shortens the stored wait: by the time that this process has waited already, or because a lease that was at least a
-//! minute longer than all others has ended. So the waits of several short-lived processes add up.
+//! The stored wait shrinks by the time that this process has waited already, once a second, so the waits of several short-lived processes add up.
+//! It also shrinks a second after the last lease has ended that was over a minute longer than all others. That pause then quadruples, up to an
+//! hour, so that a job that returns with a long TTL doesn't cost two writes each time.
 //!
-//! **A store belongs to one instance.** A [`StateStore`] has no compare-and-swap, so it can't arbitrate between several. An instance reads
-//! its record before each operation, and stops with [`LocalError::Superseded`] once another one has written it. That catches the mistake,
-//! except when two instances write at the same moment. For locks in a shared database, see [`cas`](crate::cas).
+//! **A store belongs to one instance.** A [`StateStore`] has no compare-and-swap, so it can't arbitrate between several. `FileStateStore` locks its
+//! directory. With a store that isn't [exclusive](StateStore::is_exclusive), an instance reads its record before each operation, and stops with
+//! [`LocalError::Superseded`] once another one has written it. That catches the mistake, except when two instances write at the same moment.
+//! For locks in a shared database, see [`cas`](crate::cas).
 //!
 //! The store gets two records: `synod-lease` with these numbers, and `synod-lease-version` with its format version.
 
@@ -17,11 +19,11 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use synod_traits::store::{StateStore, StoreError};
-use synod_traits::time::Instant;
+use synod_traits::time::{Instant, System, TimeSource};
 use synod_traits::wire::{Reader, WireError, Writer};
 
 use crate::grantor::{Grantor, Renewal};
-use crate::table::{Claim, Entry, Id, Operation, Refused, Table, Turn};
+use crate::table::{Acquire, Claim, Entry, Id, Operation, Refused, Table, Turn};
 
 /// The name under which `SavedLimits` is stored.
 const RECORD: &str = "synod-lease";
@@ -35,47 +37,37 @@ const VERSION: u32 = 2;
 const BLOCK: u64 = 1 << 16;
 /// How often an instance checks whether the next process could wait less.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest pause before the stored wait is shortened.
+const MAX_PAUSE: Duration = Duration::from_secs(3600);
 /// While leases are granted, a smaller saving isn't worth a write: the next request would probably undo it.
 const LEAST_SAVING: Duration = Duration::from_secs(60);
 
 /// A table with its grantor and a store for a few bytes.
 ///
-/// Wrap it in a mutex to share it; `examples/threads.rs` does. All functions take the current time: use the same monotonic clock for all
-/// of them. It may start anywhere.
+/// Wrap it in a mutex to share it; `examples/threads.rs` does.
 ///
 /// ```
 /// use std::time::Duration;
-/// use synod_lease::local::Local;
-/// use synod_lease::table::{Acquire, Operation};
-/// use synod_transport::time::{System, TimeSource as _};
-/// use synod_wal::FileStateStore;
+/// use synod_lease::Local;
 ///
 /// # let dir = tempfile::tempdir()?; std::env::set_current_dir(&dir)?;
-/// let mut locks = Local::open(FileStateStore::open("locks")?, System.monotonic())?;
-///
-/// // Worker 1 gets the lock for ten seconds, and renews it before they are over.
-/// let wanted = Acquire::new("jobs/7", "worker 1, job 33", Duration::from_secs(10));
-/// let claim = locks.apply(System.monotonic(), &Operation::Acquire(wanted))?;
-/// locks.renew(System.monotonic(), claim.id)?;
-///
-/// // Worker 2 is told who has it.
-/// let wanted = Acquire::new("jobs/7", "worker 2, job 5", Duration::from_secs(10));
-/// let refused = locks.apply(System.monotonic(), &Operation::Acquire(wanted)).unwrap_err();
+/// let mut locks = Local::open(synod_wal::FileStateStore::open("locks")?)?;
+/// let lease = locks.acquire("jobs/7", "worker 1, job 33", Duration::from_secs(10))?;
+/// let refused = locks.acquire("jobs/7", "worker 2, job 5", Duration::from_secs(10)).unwrap_err();
 /// assert!(refused.to_string().starts_with("\"worker 1, job 33\" holds the lock"));
 ///
-/// locks.apply(System.monotonic(), &Operation::Release(claim.id))?;
+/// locks.renew(lease.id)?;
+/// locks.release(lease.id)?;
+/// assert!(locks.acquire("jobs/7", "worker 2, job 5", Duration::from_secs(10))?.token > lease.token);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// `System` of `synod-transport` shows the same time everywhere in a process, and counts suspension on Linux,
-/// macOS and Windows. Each `SystemTime::new()` starts at zero instead.
-///
 /// With a `MemStateStore`, a deleted store or an old copy, a restart looks like a first start: tokens repeat,
-/// and earlier leases aren't awaited. `FileStateStore` locks its directory, so that two instances can't share
-/// it.
+/// and earlier leases aren't awaited.
 #[derive(Debug)]
-pub struct Local<S: StateStore> {
+pub struct Local<S: StateStore, T = System> {
     store: S,
+    clock: T,
     table: Table,
     grantor: Grantor,
     changed: Vec<u32>,
@@ -88,11 +80,27 @@ pub struct Local<S: StateStore> {
     in_doubt: Option<SavedLimits>,
     /// Whether the store has the record of the version.
     has_version: bool,
-    /// The latest time that a caller has passed.
+    /// The time of the latest call.
     now: Instant,
     next_review: Instant,
+    /// When a lease was last known to need about the whole stored wait.
+    needed_at: Instant,
+    /// How long after that the wait may be shortened.
+    pause: Duration,
     /// The slot of a claim that has kept the stored wait from being shortened. Looking there first usually spares a scan of the table.
     long_slot: u32,
+}
+
+/// A lock that [`Local::acquire`] has granted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Lease {
+    /// Names the lease in [`Local::renew`] and [`Local::release`].
+    pub id: Id,
+    /// The fencing token, which is larger than those of all earlier holders.
+    pub token: u64,
+    /// How long the lease lasts, counted from the moment when the holder sent its request.
+    pub ttl: Duration,
 }
 
 /// What survives a restart.
@@ -144,11 +152,23 @@ impl<S: StateStore> Local<S> {
     ///
     /// # Errors
     /// If the store fails, or its record can't be read or has a newer format.
-    pub fn open(store: S, now: Instant) -> Result<Self, LocalError> {
+    pub fn open(store: S) -> Result<Self, LocalError> {
+        Self::with_clock(store, System)
+    }
+}
+
+impl<S: StateStore, T: TimeSource> Local<S, T> {
+    /// Like [`open`](Local::open), with another monotonic clock than the system's. That clock may start anywhere, but must not run fast.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn with_clock(store: S, clock: T) -> Result<Self, LocalError> {
+        let now = clock.monotonic();
         let has_version = check_version(&store)?;
         let stored = SavedLimits::read(&store)?;
         let mut local = Self {
             store,
+            clock,
             table: Table::default(),
             grantor: Grantor::new(0, now),
             changed: Vec::new(),
@@ -159,6 +179,8 @@ impl<S: StateStore> Local<S> {
             has_version,
             now,
             next_review: now.plus(REVIEW_INTERVAL),
+            needed_at: now,
+            pause: REVIEW_INTERVAL,
             long_slot: 0,
         };
         if local.opens.is_some() {
@@ -168,12 +190,44 @@ impl<S: StateStore> Local<S> {
         Ok(local)
     }
 
-    /// Executes an operation.
+    /// Grants an exclusive lock if it is free. Use a new `owner` for each acquisition. A retry with the same one renews and returns its lease.
+    ///
+    /// # Errors
+    /// [`Refused::Held`] says who has the lock. The others are those of [`apply`](Self::apply).
+    pub fn acquire(&mut self, name: &str, owner: &str, ttl: Duration) -> Result<Lease, LocalError> {
+        let Claim { id, token, ttl } = self.apply(&Operation::Acquire(Acquire::new(name, owner, ttl)))?;
+        // This owner has joined the queue with an earlier request.
+        let token = token.ok_or_else(|| self.table.held(name))?;
+        Ok(Lease { id, token, ttl })
+    }
+
+    /// Renews a lease, or a claim that waits. This usually writes nothing.
+    ///
+    /// # Errors
+    /// If it has ended or was revoked, or if a rare write to the store fails.
+    pub fn renew(&mut self, id: Id) -> Result<Claim, LocalError> {
+        self.poll()?;
+        match self.grantor.renew(self.now, &self.table, id)? {
+            Renewal::Renewed(claim) => Ok(claim),
+            Renewal::Ask(operation) => self.apply(&operation),
+        }
+    }
+
+    /// Releases a lock, or leaves its queue. The holder must have stopped its work.
+    ///
+    /// # Errors
+    /// [`Refused::Ended`] if the lease has ended before, or if a rare write to the store fails.
+    pub fn release(&mut self, id: Id) -> Result<(), LocalError> {
+        self.apply(&Operation::Release(id)).map(drop)
+    }
+
+    /// Executes any operation, such as a request that waits in the queue, or one for a shared lock.
     ///
     /// # Errors
     /// If it was refused, or nothing can be granted yet, or the store failed. Nothing has changed then.
-    pub fn apply(&mut self, now: Instant, operation: &Operation) -> Result<Claim, LocalError> {
-        self.poll(now)?;
+    pub fn apply(&mut self, operation: &Operation) -> Result<Claim, LocalError> {
+        self.poll()?;
+        let now = self.now;
         let mut longest = self.stored.longest;
         if let Operation::Acquire(wanted) = operation {
             if let Some(opens) = self.opens.filter(|opens| now < *opens) {
@@ -184,7 +238,10 @@ impl<S: StateStore> Local<S> {
                 Turn::Again(id) => self.table.renewable(id)?.closed_for(wanted),
                 Turn::Now { .. } | Turn::Later => wanted.ttl.saturating_add(wanted.lock_delay),
             };
-            longest = if self.table.is_empty() { lasts } else { longest.max(lasts) };
+            longest = longest.max(lasts);
+            if longest - lasts < LEAST_SAVING {
+                self.needed_at = now;
+            }
         }
         let index = self.next_index(longest)?;
         let claim = self.table.apply(index, operation, &mut self.changed)?;
@@ -192,26 +249,19 @@ impl<S: StateStore> Local<S> {
         Ok(claim)
     }
 
-    /// Renews a claim. This usually writes nothing.
+    /// Ends leases that weren't renewed, and grants locks to those that wait for them. Returns how soon to call this again.
     ///
-    /// # Errors
-    /// If it has ended or was revoked, or if a rare write to the store fails.
-    pub fn renew(&mut self, now: Instant, id: Id) -> Result<Claim, LocalError> {
-        self.poll(now)?;
-        match self.grantor.renew(now, &self.table, id)? {
-            Renewal::Renewed(claim) => Ok(claim),
-            Renewal::Ask(operation) => self.apply(now, &operation),
-        }
-    }
-
-    /// Ends leases that weren't renewed, and grants locks to those that wait for them. Returns when to call this again.
-    ///
-    /// The other functions that take the time do this too. Call it yourself if a lock must pass on while nobody calls them.
+    /// The other operations do this too. Call it yourself if a lock must pass on while nobody calls them.
     ///
     /// # Errors
     /// If the store fails. The next call continues.
-    pub fn poll(&mut self, now: Instant) -> Result<Option<Instant>, LocalError> {
-        self.check_store()?;
+    pub fn poll(&mut self) -> Result<Option<Duration>, LocalError> {
+        let now = self.now.max(self.clock.monotonic());
+        self.now = now;
+        // Even an exclusive store can be deleted.
+        if !self.store.is_exclusive() || now >= self.next_review {
+            self.check_store()?;
+        }
         while self.grantor.next_poll(&self.table).is_some_and(|next| next <= now) {
             let index = self.next_index(self.stored.longest)?;
             if let Some(upkeep) = self.grantor.poll(now, &self.table) {
@@ -219,15 +269,18 @@ impl<S: StateStore> Local<S> {
                 self.start(now);
             }
         }
-        self.now = self.now.max(now);
-        if self.now >= self.next_review {
-            self.next_review = self.now.plus(REVIEW_INTERVAL);
-            self.shorten_wait();
+        if now >= self.next_review {
+            self.next_review = now.plus(REVIEW_INTERVAL);
+            if self.opens.is_some() || now.since(self.needed_at) >= self.pause {
+                self.shorten_wait();
+            }
         }
-        Ok(self.grantor.next_poll(&self.table))
+        Ok(self.grantor.next_poll(&self.table).map(|next| next.since(now)))
     }
+}
 
-    /// Who held what at the last call that took the time. Call [`poll`](Self::poll) first, to end the leases that have expired since.
+impl<S: StateStore, T> Local<S, T> {
+    /// Who held what at the last operation. Call [`poll`](Self::poll) first, to end the leases that have expired since.
     pub fn table(&self) -> &Table {
         &self.table
     }
@@ -243,6 +296,9 @@ impl<S: StateStore> Local<S> {
             None => self.much_shorter_wait(),
         };
         if let Some(longest) = needed.filter(|needed| *needed < self.stored.longest) {
+            if self.opens.is_none() {
+                self.pause = (self.pause * 4).min(MAX_PAUSE);
+            }
             // If this write fails, the next process only waits longer. Renewals and releases must still work on a full disk.
             let _ = self.write(SavedLimits { longest, ..self.stored });
         }
@@ -254,7 +310,7 @@ impl<S: StateStore> Local<S> {
         for slot in [self.long_slot].into_iter().chain(0..self.table.slots()) {
             longest = longest.max(self.table.entry(slot).map_or(Duration::ZERO, Entry::lasts));
             if longest > bound {
-                self.long_slot = slot;
+                (self.long_slot, self.needed_at) = (slot, self.now);
                 return None;
             }
         }
@@ -299,7 +355,7 @@ impl<S: StateStore> Local<S> {
 }
 
 /// If nobody has a lock, the next process doesn't have to wait. If this one was still waiting, the next one continues that wait.
-impl<S: StateStore> Drop for Local<S> {
+impl<S: StateStore, T> Drop for Local<S, T> {
     fn drop(&mut self) {
         if self.check_store().is_err() {
             return;

@@ -317,14 +317,15 @@ impl Table {
         if last.token.is_some() && (last.mode, wanted.mode) == (Mode::Shared, Mode::Shared) {
             return Ok(Turn::Now { shared: last.token });
         }
-        if wanted.wait {
-            return Ok(Turn::Later);
-        }
-        let holders =
-            || self.claims(&wanted.name).map(|(_, entry)| entry).take_while(|it| it.token.is_some());
+        if wanted.wait { Ok(Turn::Later) } else { Err(self.held(&wanted.name)) }
+    }
+
+    /// The refusal that says who has a lock.
+    pub(crate) fn held(&self, name: &str) -> Refused {
+        let holders = || self.claims(name).map(|(_, entry)| entry).take_while(|entry| entry.token.is_some());
         let by = holders().next().map_or_default(|first| first.owner.to_string());
         let within = holders().map(|entry| entry.ttl.saturating_add(entry.lock_delay)).max();
-        Err(Refused::Held { by, within: within.unwrap_or_default() })
+        Refused::Held { by, within: within.unwrap_or_default() }
     }
 
     fn acquire(&mut self, index: u64, wanted: &Acquire, changed: &mut Vec<u32>) -> Result<Claim, Refused> {

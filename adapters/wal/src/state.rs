@@ -212,6 +212,10 @@ impl StateStore for FileStateStore {
             _ => StoreError::Fatal(error.to_string()),
         })
     }
+
+    fn is_exclusive(&self) -> bool {
+        true
+    }
 }
 
 /// Atomically replaces the content of `path`. It is durable once the directory is synced.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use synod_lease::local::{Local, LocalError};
 use synod_lease::table::{Acquire, Mode, Operation, Refused, Table};
 use synod_transport::store::{MemStateStore, StateStore as _};
-use synod_transport::time::Instant;
+use synod_transport::time::ManualTime;
 use synod_wal::FileStateStore;
 
 const TTL: Duration = Duration::from_secs(10);
@@ -23,10 +23,12 @@ fn the_store_of_a_crashed_process_opens_and_keeps_its_layout() {
     std::fs::copy(fixture.join("synod-lease.state"), folder.path().join("synod-lease.state")).unwrap();
     let open = || FileStateStore::open(folder.path()).unwrap();
 
-    let mut locks = Local::open(open(), Instant::ZERO).unwrap();
+    let clock = ManualTime::default();
+    let mut locks = Local::with_clock(open(), &clock).unwrap();
     let left = Duration::from_millis(700);
-    assert_eq!(locks.apply(Instant::ZERO, &acquire("a", "new")), Err(LocalError::Restarted { left }));
-    let claim = locks.apply(Instant::ZERO.plus(left), &acquire("a", "new")).unwrap();
+    assert_eq!(locks.apply(&acquire("a", "new")), Err(LocalError::Restarted { left }));
+    clock.advance(left);
+    let claim = locks.apply(&acquire("a", "new")).unwrap();
     assert_eq!(claim.token, Some(65_538));
     drop(locks);
 
@@ -42,7 +44,7 @@ fn a_newer_format_is_refused_by_name() {
     store.set("synod-lease-version", &[3, 0, 0, 0]).unwrap();
     store.set("synod-lease", &[0; 16]).unwrap();
     assert_eq!(
-        Local::open(store, Instant::ZERO).unwrap_err().to_string(),
+        Local::open(store).unwrap_err().to_string(),
         "the record \"synod-lease\" has format version 3, but this program reads only version 2"
     );
 }

@@ -1,18 +1,20 @@
 //! Locks without a cluster.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_lease::local::{Local, LocalError};
-use synod_lease::table::{Acquire, Claim, Operation, Refused};
+use synod_lease::table::{Acquire, Claim, Id, Operation, Refused};
 use synod_transport::store::{MemStateStore, StateStore, StoreError};
-use synod_transport::time::Instant;
+use synod_transport::time::{Instant, TimeSource};
 
 use super::{Rule, equal, require};
 
-pub(super) const RULES: [Rule; 11] = [
+pub(super) const RULES: [Rule; 13] = [
+    ("jobs with two TTLs cost few writes", two_ttls),
+    ("an exclusive store is read once a second", exclusive_store),
     ("short-lived processes add up their waits", short_runs),
     ("a long lease that has ended doesn't delay the next process", long_lease_ended),
     ("a store that takes no writes ends no lease", read_only_store),
@@ -51,11 +53,43 @@ fn at(seconds: u64) -> Instant {
     Instant::from_millis(1000 * seconds)
 }
 
-fn open(disk: &Disk, now: u64) -> Local<Disk> {
-    Local::open(disk.clone(), at(now)).unwrap()
+#[derive(Clone, Default)]
+struct Time(Rc<Cell<Instant>>);
+
+impl TimeSource for Time {
+    fn wall(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn monotonic(&self) -> Instant {
+        self.0.get()
+    }
 }
 
-fn acquire(locks: &mut Local<Disk>, now: u64, owner: &str) -> Result<Claim, LocalError> {
+/// An instance whose calls take the time.
+struct Timed<S: StateStore = Disk>(Local<S, Time>, Time);
+
+impl<S: StateStore> Timed<S> {
+    fn at(&mut self, now: Instant) -> &mut Local<S, Time> {
+        self.1.0.set(now);
+        &mut self.0
+    }
+
+    fn apply(&mut self, now: Instant, operation: &Operation) -> Result<Claim, LocalError> {
+        self.at(now).apply(operation)
+    }
+
+    fn renew(&mut self, now: Instant, id: Id) -> Result<Claim, LocalError> {
+        self.at(now).renew(id)
+    }
+}
+
+fn open<S: StateStore + Clone>(disk: &S, now: u64) -> Timed<S> {
+    let time = Time(Rc::new(Cell::new(at(now))));
+    Timed(Local::with_clock(disk.clone(), time.clone()).unwrap(), time)
+}
+
+fn acquire(locks: &mut Timed, now: u64, owner: &str) -> Result<Claim, LocalError> {
     locks.apply(at(now), &Operation::Acquire(Acquire::new("a", owner, TTL)))
 }
 
@@ -166,7 +200,7 @@ fn writes() -> Result<(), String> {
     disk.0.borrow_mut().2 = true;
     let longer = Operation::Acquire(Acquire::new("b", "B", 2 * TTL));
     require(matches!(locks.apply(at(10_000), &longer), Err(LocalError::Store(_))), || "granted".into())?;
-    equal(locks.table().claims("b").count(), 0)
+    equal(locks.0.table().claims("b").count(), 0)
 }
 
 /// The holder crashes, and each later run of a job waits for less than the TTL.
@@ -218,4 +252,54 @@ fn read_only_store() -> Result<(), String> {
     equal(locks.apply(at(1), &Operation::Release(long.id)), Ok(long))?;
     equal(locks.renew(at(5), claim.id), Ok(claim))?;
     equal(locks.apply(at(10), &Operation::Release(claim.id)), Ok(claim))
+}
+
+/// Each job releases its lock before the next one begins.
+fn two_ttls() -> Result<(), String> {
+    for (long, period_ms) in [(3 * TTL, 1), (30 * TTL, 1), (30 * TTL, 5000)] {
+        let disk = Disk::default();
+        let mut locks = open(&disk, 0);
+        for (job, ttl) in (0..1000).zip([TTL, long].into_iter().cycle()) {
+            let locks = locks.at(Instant::from_millis(job * period_ms));
+            let lease = locks.acquire("a", &job.to_string(), ttl).unwrap();
+            locks.release(lease.id).unwrap();
+        }
+        let writes = disk.0.borrow().1;
+        require(writes <= 10, || format!("{writes} writes with {long:?} every {period_ms} ms"))?;
+        locks.at(at(10_000)).acquire("a", "last", long).unwrap();
+        equal(acquire(&mut open(&disk, 0), 0, "B"), Err(LocalError::Restarted { left: long }))?;
+    }
+    Ok(())
+}
+
+fn exclusive_store() -> Result<(), String> {
+    #[derive(Clone, Default)]
+    struct Locked(Disk, Rc<Cell<u32>>);
+
+    impl StateStore for Locked {
+        fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
+            self.1.update(|reads| reads + 1);
+            self.0.get(name)
+        }
+
+        fn set(&mut self, name: &str, value: &[u8]) -> Result<(), StoreError> {
+            self.0.set(name, value)
+        }
+
+        fn is_exclusive(&self) -> bool {
+            true
+        }
+    }
+
+    let store = Locked::default();
+    let mut locks = open(&store, 0);
+    let lease = locks.at(at(0)).acquire("a", "A", TTL).unwrap();
+    store.1.set(0);
+    for ms in 0..3000 {
+        locks.renew(Instant::from_millis(ms), lease.id).unwrap();
+    }
+    equal(store.1.get(), 2)?;
+    store.0.0.borrow_mut().0 = MemStateStore::new();
+    equal(locks.renew(at(3), lease.id), Err(LocalError::Superseded))?;
+    equal(locks.renew(at(3), lease.id), Err(LocalError::Superseded))
 }

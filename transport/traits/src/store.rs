@@ -504,6 +504,11 @@ pub trait StateStore {
 
     /// Replaces a value durably. After an error, the store contains either the old value or the new one.
     fn set(&mut self, name: &str, value: &[u8]) -> Result<(), StoreError>;
+
+    /// Whether the store keeps other writers out, as by a file lock. Its user then needn't read a value again before each decision.
+    fn is_exclusive(&self) -> bool {
+        false
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Locks for the tasks of one process, without a cluster.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
@@ -17,7 +18,7 @@ use synod_locks::internal::{
 };
 use synod_locks::{LockError, LockHolder, LockPage};
 use synod_transport::store::{StateStore as _, StoreError};
-use synod_transport::time::Instant as Time;
+use synod_transport::time::{Instant, TimeSource};
 use synod_wal::{FileStateStore, WalError};
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -32,11 +33,23 @@ pub(super) struct InProcess {
 }
 
 struct State {
-    local: Local<FileStateStore>,
-    clock: Clock,
+    local: Local<FileStateStore, Slower>,
     /// What holders have left for the next ones. The file is written as a whole.
     values: SavedValues,
     store: FileStateStore,
+}
+
+/// Follows the slower of the system's two monotonic clocks.
+struct Slower(RefCell<Clock>);
+
+impl TimeSource for Slower {
+    fn wall(&self) -> Duration {
+        Environment::default().wall_clock()
+    }
+
+    fn monotonic(&self) -> Instant {
+        self.0.borrow_mut().advance(read_clocks())
+    }
 }
 
 const SAVED: &str = "saved";
@@ -113,7 +126,7 @@ impl InProcess {
             WalError::Locked(_) => fatal(&format_args!("another process uses {}", directory.display())),
             error => fatal(&error),
         })?;
-        let local = Local::open(store, Time::ZERO)?;
+        let local = Local::with_clock(store, Slower(Clock::new(read_clocks()).into()))?;
         let mut store = FileStateStore::open(directory.join(SAVED)).map_err(|error| fatal(&error))?;
         store.check_version(SAVED_VERSION).map_err(|error| fatal(&error))?;
         let unreadable =
@@ -126,18 +139,14 @@ impl InProcess {
             }
             Some(Err(error)) => return Err(unreadable(error.to_string()).into()),
         };
-        let state = State { local, clock: Clock::new(read_clocks()), values, store };
+        let state = State { local, values, store };
         Ok(Self { state: Arc::new(Mutex::new(state)), passed_on: Notify::new() })
     }
 
     /// Runs `work` on a blocking thread, because any operation may write to the disk, or wait for one that does.
-    async fn with<T: Send + 'static>(&self, work: impl FnOnce(&mut State, Time) -> T + Send + 'static) -> T {
+    async fn with<T: Send + 'static>(&self, work: impl FnOnce(&mut State) -> T + Send + 'static) -> T {
         let state = Arc::clone(&self.state);
-        let work = move || {
-            let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
-            let now = state.clock.advance(read_clocks());
-            work(&mut state, now)
-        };
+        let work = move || work(&mut state.lock().unwrap_or_else(PoisonError::into_inner));
         Environment::default().blocking(work).await
     }
 }
@@ -148,9 +157,9 @@ impl Grants for InProcess {
         let passes_on = !matches!(operation, Operation::Acquire(_) | Operation::Renew(_));
         loop {
             let operation = operation.clone();
-            let execute = move |state: &mut State, now| match operation {
-                Operation::Renew(id) => state.local.renew(now, id),
-                operation => state.local.apply(now, &operation),
+            let execute = move |state: &mut State| match operation {
+                Operation::Renew(id) => state.local.renew(id),
+                operation => state.local.apply(&operation),
             };
             match self.with(execute).await {
                 Ok(claim) => {
@@ -171,8 +180,7 @@ impl Grants for InProcess {
         let passed_on = self.passed_on.notified();
         let answer = self.ask(name, Operation::Renew(id)).await;
         let Ok(Ok(Claim { token: None, ttl, .. })) = answer else { return answer };
-        let next =
-            self.with(|state, now| Some(state.local.poll(now).ok()??.since(now))).await.unwrap_or_default();
+        let next = self.with(|state| state.local.poll().ok()?).await.unwrap_or_default();
         tokio::select! {
             () = passed_on => {}
             () = sleep(next.min(ttl / 3).max(Duration::from_millis(1))) => {}
@@ -182,12 +190,12 @@ impl Grants for InProcess {
 
     async fn hold(&self, wanted: &Acquire) -> Answer<()> {
         let wanted = wanted.clone();
-        self.with(move |state, _| state.hold(wanted)).await
+        self.with(move |state| state.hold(wanted)).await
     }
 
     async fn revoke(&self, holder: &LockHolder) -> Answer<()> {
         let copy = holder.clone();
-        if self.with(move |state, _| state.end_hold(&copy)).await? {
+        if self.with(move |state| state.end_hold(&copy)).await? {
             return Ok(Ok(()));
         }
         revoke_lease(self, holder).await
@@ -195,8 +203,8 @@ impl Grants for InProcess {
 
     async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError> {
         let name = name.to_owned();
-        self.with(move |state, now| {
-            state.local.poll(now).map_err(|error| unavailable(&error))?;
+        self.with(move |state| {
+            state.local.poll().map_err(|error| unavailable(&error))?;
             let hold = state.holds()?.get(&name).map(|hold| hold.holders(&name));
             Ok(hold.unwrap_or_else(|| holders(state.local.table(), &name)))
         })
@@ -204,14 +212,14 @@ impl Grants for InProcess {
     }
 
     async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, LockError> {
-        let list = move |state: &mut State, now| {
-            state.local.poll(now).map(|_| page(state.local.table(), after.as_deref(), limit))
+        let list = move |state: &mut State| {
+            state.local.poll().map(|_| page(state.local.table(), after.as_deref(), limit))
         };
         self.with(list).await.map_err(|error| unavailable(&error))
     }
 
     async fn save(&self, _name: &str, id: Id, number: u64, value: Vec<u8>) -> Answer {
-        self.with(move |state, _| {
+        self.with(move |state| {
             let mut values = state.values.clone();
             let done = values.save(state.local.table(), id, number, value);
             if done.is_ok() {
@@ -226,6 +234,6 @@ impl Grants for InProcess {
 
     async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, LockError> {
         let name = name.to_owned();
-        Ok(self.with(move |state, _| state.values.get(&name)).await)
+        Ok(self.with(move |state| state.values.get(&name)).await)
     }
 }

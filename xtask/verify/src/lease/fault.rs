@@ -13,7 +13,7 @@ synod_plant::faults! {
 
     /// Says only how long the term is, although the lock rests afterwards.
     ForgetRest = "forget-rest" breaks "a refusal names the holder"
-        edit("table::turn", "entry.ttl.saturating_add(entry.lock_delay)", "entry.ttl");
+        edit("table::held", "entry.ttl.saturating_add(entry.lock_delay)", "entry.ttl");
 
     /// Grants the second claim together with the first, even if one of them is exclusive.
     GrantTwo = "grant-two" breaks "claims are granted in order, and only shared ones together"
@@ -141,7 +141,7 @@ synod_plant::faults! {
 
     /// Grants locks at once after a restart.
     OpenAtOnce = "open-at-once" breaks "a restarted process waits for the leases of the previous one"
-        edit("local::open", "now.plus(stored.longest)", "now");
+        edit("local::with_clock", "now.plus(stored.longest)", "now");
 
     /// Forgets the leases of an earlier process if this one grants nothing.
     ForgetOnExit = "forget-on-exit" breaks "only a process that returned all locks spares the next one the wait"
@@ -149,7 +149,7 @@ synod_plant::faults! {
 
     /// Counts from one again after a restart.
     CountAgain = "count-again" breaks "tokens grow across restarts"
-        edit("local::open", "stored.next", "0");
+        edit("local::with_clock", "stored.next", "0");
 
     /// Stores the term of a request that is refused.
     StoreRefused = "store-refused" breaks "a refused request doesn't delay the next process"
@@ -165,7 +165,7 @@ synod_plant::faults! {
 
     /// Waits for the leases of an instance that still renews them.
     QuietTakeover = "quiet-takeover" breaks "of two instances with one store, only one grants"
-        edit("local::open", "local.opens.is_some()", "false");
+        edit("local::with_clock", "local.opens.is_some()", "false");
 
     /// Stores only the term with which a lock was first acquired.
     StoreFirstTerm = "store-first-term" breaks "a restarted process waits for a lengthened lease"
@@ -178,6 +178,10 @@ synod_plant::faults! {
     /// Takes a long lease for ended while it is valid.
     MissLongLease = "miss-long-lease" breaks "a long lease that has ended doesn't delay the next process"
         edit("local::much_shorter_wait", "0..self.table.slots()", "0..1");
+
+    /// Shortens the stored wait as soon as a long lease has ended, and lengthens it for the next one.
+    NoPause = "no-pause" breaks "jobs with two TTLs cost few writes"
+        edit("local::poll", "now.since(self.needed_at) >= self.pause", "true");
 
     /// Writes to the store for every operation, so no lock can be released on a full disk.
     AlwaysWrite = "always-write" breaks "a store that takes no writes ends no lease"

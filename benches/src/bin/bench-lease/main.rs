@@ -1,5 +1,7 @@
 //! Leases that are renewed in memory and then expire, next to other timers. The others only move a timer, and check no lease.
 
+mod local;
+
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -25,6 +27,7 @@ const MILLISECOND: u64 = 1_000_000;
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let effort = Effort::parse();
+    local::run(effort)?;
     for leases in effort.choose(vec![10_000], vec![1_000_000], vec![1_000_000, 10_000_000]) {
         let (mut table, mut ids) = (Table::default(), Vec::new());
         for index in 1..=leases {
