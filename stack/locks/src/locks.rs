@@ -1,13 +1,15 @@
 //! Locks that are safe even if their holder stalls.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::Stream;
-use futures_util::stream::try_unfold;
+use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, try_unfold};
+use futures_util::{Stream, StreamExt as _};
 use synod_lease::holder::Reading;
 use synod_lease::table::{Acquire, MIN_TTL, Mode, Refused};
 use tokio::time::timeout;
@@ -194,6 +196,57 @@ impl Locks {
             lock.release().await;
         }
         done
+    }
+
+    /// Like [`run`](Self::run), for work that needs several locks. It gets a [`Held`] for each name, in the order of `names`, and is cancelled
+    /// if any lease is lost. A name may occur twice.
+    ///
+    /// The locks are taken in the order of their names, so two such calls never wait for each other for ever, as nested calls of `run` can.
+    ///
+    /// ```no_run
+    /// # async fn transfer(from: u64, to: u64) {}
+    /// # async fn example(locks: synod_locks::Locks) -> Result<(), synod_locks::LockError> {
+    /// locks.run_all(&["account/7", "account/3"], async |held| transfer(held[0].token(), held[1].token()).await).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The same. The locks that were taken before an error are released.
+    pub async fn run_all<W: Future>(
+        &self,
+        names: &[impl AsRef<str>],
+        work: impl FnOnce(Vec<Held>) -> W,
+    ) -> Result<W::Output, LockError> {
+        let locks = self.lock_all(names.iter().map(AsRef::as_ref).collect()).await?;
+        let held = names.iter().filter_map(|name| Some(locks.get(name.as_ref())?.held.clone())).collect();
+        let mut losses = FuturesUnordered::from_iter(locks.values().map(async |lock| {
+            lock.lost().await;
+            lock.loss()
+        }));
+        let done = tokio::select! {
+            biased;
+            Some(loss) = losses.next() => Err(loss),
+            done = work(held) => locks.values().find(|lock| lock.left().is_zero()).map_or(Ok(done), |lock| Err(lock.loss())),
+        };
+        drop(losses);
+        if done.is_ok() {
+            join_all(locks.into_values().map(Lock::release)).await;
+        }
+        done
+    }
+
+    /// Takes the locks in order. Begins again if one is lost during the wait for a later one, because no work has begun.
+    async fn lock_all<'a>(&self, names: BTreeSet<&'a str>) -> Result<BTreeMap<&'a str, Lock>, LockError> {
+        loop {
+            let mut locks = BTreeMap::new();
+            for name in &names {
+                locks.insert(*name, self.lock(name).await?);
+            }
+            // A minimum hold would refuse the second attempt.
+            if !self.minimum_hold.is_zero() || locks.values().all(|lock| !lock.left().is_zero()) {
+                return Ok(locks);
+            }
+        }
     }
 
     /// Waits for a lock. Locks are granted in the order in which they were asked for. If you stop waiting, you leave the queue.
