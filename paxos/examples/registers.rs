@@ -8,7 +8,7 @@ use std::error::Error;
 use std::time::Instant;
 
 use synod_node::{Control, Handle, Options};
-use synod_paxos::registers::{Change, Command, News, Registers, Value};
+use synod_paxos::registers::{Command, News, Registers};
 use synod_transport::host::Host;
 use synod_transport::ids::{LogIndex, NodeId};
 use synod_transport::net::MemNetwork;
@@ -22,13 +22,9 @@ struct Node {
 }
 
 impl Node {
-    async fn change(&self, key: &'static str, change: Change) -> Result<News, Box<dyn Error>> {
-        Ok(self.control.command(Command::Register(key.into(), change)).await?)
+    async fn ask(&self, command: Command) -> Result<News, Box<dyn Error>> {
+        Ok(self.control.command(command).await?)
     }
-}
-
-fn value(text: &'static str) -> Value {
-    Some(text.into())
 }
 
 #[tokio::main]
@@ -49,18 +45,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     let [one, two, three] = nodes.as_slice() else { return Err("three nodes".into()) };
 
-    println!("node 1 claims the name: {:?}", one.change("name", Change::Write(value("one"))).await?);
-    let claim = Change::CompareAndSet { expect: None, new: value("two") };
-    println!("node 2 is too late:     {:?}", two.change("name", claim).await?);
+    println!("node 1 claims the name: {:?}", one.ask(Command::put("name", "one")).await?);
+    let claim = Command::compare_and_set("name", None, "two");
+    println!("node 2 is too late:     {:?}", two.ask(claim).await?);
 
     one.handle.stop().await;
     let begun = Instant::now();
-    let next = Change::CompareAndSet { expect: value("one"), new: value("three") };
+    let next = Command::compare_and_set("name", Some("one".into()), "three");
     println!(
         "node 3 takes over:      {:?}, {:?} after node 1 has stopped",
-        three.change("name", next).await?,
+        three.ask(next).await?,
         begun.elapsed()
     );
-    println!("node 2 reads it:        {:?}", two.change("name", Change::Read).await?);
+    println!("node 2 reads it:        {:?}", two.ask(Command::get("name")).await?);
     Ok(())
 }

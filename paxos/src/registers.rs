@@ -28,6 +28,7 @@ mod reconfiguration;
 mod retry;
 mod round;
 mod view;
+mod waiting;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -49,6 +50,7 @@ use pace::{PING, Pace, Resend, TICK};
 use reconfiguration::Reconfiguration;
 use round::{Next, Round};
 use view::{NEXT_VIEW, PREFIX, VIEW, View};
+use waiting::Waiting;
 
 use crate::single::{Acceptor, Proposal};
 
@@ -65,7 +67,8 @@ type EffectsOf<H> = Effects<Message, News<<H as ConfigurationHistory>::Configura
 
 /// A node that stores registers and changes them for its callers.
 ///
-/// It handles one command at a time for each register, and refuses others as [`Refusal::Busy`]. A command ends as [`News::Unknown`] if no
+/// It runs one round at a time for each register. Further commands wait, and all waiting reads share one round. A command that has waited
+/// for 2 s, or behind 4096 others on this node, is refused as [`Refusal::Busy`]. A command ends as [`News::Unknown`] if no
 /// quorum has answered for 2 s (longer for large values), or after 30 s.
 ///
 /// - Prefer a log for atomic changes of several values, for watches, and under contention. With majority
@@ -93,6 +96,7 @@ pub struct Registers<H = Static> {
     last_write: WriteId,
     durable: WriteId,
     rounds: BTreeMap<Bytes, Round>,
+    waiting: Waiting,
     /// Registers that nobody else has changed since this node did: the ballot that a quorum has promised, and the value.
     ready: BTreeMap<Bytes, (Ballot, Value)>,
     /// Deleted registers: the ballot of the deletion, and which nodes have accepted it so far.
@@ -143,6 +147,7 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
             last_write: WriteId::ZERO,
             durable: WriteId::ZERO,
             rounds: BTreeMap::new(),
+            waiting: Waiting::default(),
             ready: BTreeMap::new(),
             deleted: BTreeMap::new(),
             floor: Term::new(floor).into(),
@@ -176,6 +181,10 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         }
     }
 
+    fn is_member(&self) -> bool {
+        self.view.version > 0 && self.view.members.slot(self.id).is_some()
+    }
+
     fn on_command(
         &mut self,
         now: Instant,
@@ -183,15 +192,14 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         command: Command<H::Configuration>,
         out: &mut EffectsOf<H>,
     ) {
-        let is_member = self.view.version > 0 && self.view.members.slot(self.id).is_some();
         match command {
-            _ if !is_member => {
+            _ if !self.is_member() => {
                 // Either side may have missed the end of a change.
                 self.view.members.ids().iter().for_each(|id| self.send_view(*id, out));
                 out.report(Some(tag), News::NotMember);
             }
             Command::Register(key, change) => {
-                self.start(now, Some(tag), [PREFIX, &key].concat().into(), change, out);
+                self.submit(now, tag, [PREFIX, &key].concat().into(), change, out);
             }
             Command::Members => match self.view.news() {
                 Some(news) => out.report(Some(tag), news),
@@ -229,7 +237,10 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
             Kind::Look if self.is_disk_full && message.key == PING => {}
             Kind::Prepare | Kind::Accept | Kind::Forget if self.is_disk_full => {}
             Kind::Look | Kind::Prepare | Kind::Accept | Kind::Forget => self.answer(from, message, cell, out),
-            _ => self.on_answer(now, from, &message, out),
+            _ => {
+                self.on_answer(now, from, &message, out);
+                self.start_waiting(now, &message.key, out);
+            }
         }
     }
 
@@ -380,16 +391,26 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         }
     }
 
-    fn start(&mut self, now: Instant, tag: Option<Tag>, key: Bytes, change: Change, out: &mut EffectsOf<H>) {
-        // A caller's round may replace a copy, because it copies the register, too.
-        let is_taken = self.rounds.get(&key).is_some_and(|round| round.tag.is_some() || tag.is_none());
-        if is_taken || self.rounds.len() >= MAX_ROUNDS {
-            out.events.extend(tag.map(|tag| Event::Refused { tag, reason: Refusal::Busy }));
+    /// Starts a round for a caller and the `readers` that share it, or without a `tag` one that copies the register.
+    fn start(
+        &mut self,
+        now: Instant,
+        tag: Option<Tag>,
+        readers: Vec<Tag>,
+        key: Bytes,
+        change: Change,
+        out: &mut EffectsOf<H>,
+    ) {
+        if (tag.is_none() && self.rounds.contains_key(&key)) || self.rounds.len() >= MAX_ROUNDS {
+            out.events.extend(
+                tag.into_iter().chain(readers).map(|tag| Event::Refused { tag, reason: Refusal::Busy }),
+            );
             return;
         }
         let is_read = change == Change::Read;
         self.started += 1;
         let mut round = Round::new(tag, change, now, self.seed.wrapping_add(self.started));
+        round.readers = readers;
         if !is_read && let Some((ballot, value)) = self.ready.remove(&key) {
             round.propose(ballot, &value);
         }
@@ -427,7 +448,10 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
             }
             Next::Done { value, changed, ready, deleted } => {
                 if self.ready.len() >= MAX_READY {
-                    self.ready.clear();
+                    // Dropping the next key, or all, would miss every time if the keys are written in turn.
+                    let before = self.ready.range(..answer.key.clone()).next_back();
+                    let dropped = before.or(self.ready.last_key_value()).map(|(key, _)| key.clone());
+                    dropped.and_then(|key| self.ready.remove(&key));
                 }
                 if self.deleted.len() >= MAX_READY {
                     self.deleted.clear();
@@ -439,7 +463,7 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
                 if let Some(ballot) = ready.filter(|_| is_short) {
                     self.ready.insert(answer.key.clone(), (ballot, value.clone()));
                 }
-                round.report(News::Done { value, changed }, out);
+                round.report(&News::Done { value, changed }, out);
                 return self.on_copied(now, &answer.key, out);
             }
         }

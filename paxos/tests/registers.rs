@@ -16,6 +16,8 @@
 //! - S26: a change that may have taken effect is repeated (scylladb 25602). See `paxos_s21_s26_*`, the fault
 //!   `repeat-change`.
 
+mod waiting;
+
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -85,8 +87,10 @@ impl Cluster {
     fn step(&mut self, at: usize, input: Input<'_, Message, Command<Configuration>>) {
         let mut out = Effects::default();
         self.nodes[at].step(self.now, input, &mut out).unwrap();
-        self.cells[at].extend(out.cells.into_iter().map(|cell| (cell.key.clone(), cell)));
-        self.cells[at].retain(|_, cell| !cell.is_empty());
+        for cell in out.cells {
+            self.cells[at].remove(&cell.key);
+            self.cells[at].extend((!cell.is_empty()).then(|| (cell.key.clone(), cell)));
+        }
         self.stored[at].hard_state = out.write.and_then(|it| it.hard_state).or(self.stored[at].hard_state);
         // Every write is durable at once.
         let receipt = Receipt::attest(WriteId::new(u64::MAX));

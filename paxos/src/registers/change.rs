@@ -25,6 +25,28 @@ pub enum Command<C = Infallible> {
     },
 }
 
+impl<C> Command<C> {
+    /// Reads a register.
+    pub fn get(key: impl Into<Bytes>) -> Self {
+        Self::Register(key.into(), Change::Read)
+    }
+
+    /// Sets a register.
+    pub fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
+        Self::Register(key.into(), Change::Write(Some(value.into())))
+    }
+
+    /// Deletes a register.
+    pub fn delete(key: impl Into<Bytes>) -> Self {
+        Self::Register(key.into(), Change::Write(None))
+    }
+
+    /// Sets a register if it has the expected value. `None` expects that it has none.
+    pub fn compare_and_set(key: impl Into<Bytes>, expect: Value, new: impl Into<Bytes>) -> Self {
+        Self::Register(key.into(), Change::CompareAndSet { expect, new: Some(new.into()) })
+    }
+}
+
 /// What to do with a register.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Change {

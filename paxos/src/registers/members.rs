@@ -74,7 +74,7 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
     /// Takes the next step toward the goal. It follows from the view, so any node can continue a change that was interrupted.
     fn advance(&mut self, now: Instant, out: &mut EffectsOf<H>) {
         while let Some(key) = self.reconfiguration.as_mut().and_then(|work| work.next_copy(now)) {
-            self.start(now, None, key, Change::Read, out);
+            self.start(now, None, Vec::new(), key, Change::Read, out);
         }
         let (Some(work), view) = (&mut self.reconfiguration, &self.view) else { return };
         let next = match &view.target {
@@ -90,7 +90,14 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
             Some(target) => view.encode(target, None),
         };
         (work.cursor, work.proposed) = (None, Some(next.clone()));
-        self.start(now, None, NEXT_VIEW, Change::CompareAndSet { expect: None, new: Some(next) }, out);
+        self.start(
+            now,
+            None,
+            Vec::new(),
+            NEXT_VIEW,
+            Change::CompareAndSet { expect: None, new: Some(next) },
+            out,
+        );
     }
 
     /// Every chosen value is on some node of each quorum. So the keys that a quorum reports skip no register. The goal must answer too,
@@ -123,7 +130,7 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         }
         let asks_again = work.on_tick(now, &self.view.current);
         for key in work.copying.keys().cloned().collect::<Vec<_>>() {
-            self.start(now, None, key, Change::Read, out);
+            self.start(now, None, Vec::new(), key, Change::Read, out);
         }
         if asks_again {
             self.ask_for_keys(now, out);
@@ -178,7 +185,7 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
                 self.send(now, &key, &mut round, out);
                 self.rounds.insert(key, round);
             } else {
-                round.report(News::Unknown, out);
+                round.report(&News::Unknown, out);
             }
         }
     }

@@ -18,7 +18,7 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
             let age = now.since(round.begun_at);
             let has_no_quorum = age >= SILENCE_TIMEOUT && !self.view.works_without(key, unreachable);
             if has_no_quorum || age >= MAX_TIME || (self.is_disk_full && round.writes()) {
-                round.report(News::Unknown, out);
+                round.report(&News::Unknown, out);
                 return false;
             }
             if round.resumes(now) {
@@ -30,7 +30,8 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
         });
         self.rounds = rounds;
         self.retry_reconfiguration(now, unreachable, out);
-        let is_idle = self.rounds.is_empty() && self.reconfiguration.is_none();
+        let is_idle =
+            !self.review_waiting(now, out) && self.rounds.is_empty() && self.reconfiguration.is_none();
         self.next_tick = if is_idle { Instant::MAX } else { now.plus(TICK) };
     }
 
@@ -44,7 +45,7 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
     ) -> bool {
         if round.is_overtaken(key, &self.view, || self.pace.suspects(now, &self.view.members)) {
             if round.may_have_changed() {
-                round.report(News::Unknown, out);
+                round.report(&News::Unknown, out);
                 return false;
             }
             round.back_off(now);

@@ -17,6 +17,8 @@ use crate::single::{Choice, Promise, Proposal, choose};
 pub(super) struct Round {
     /// `None` if the round is part of a change of the members.
     pub(super) tag: Option<Tag>,
+    /// Further callers that get the result of a read.
+    pub(super) readers: Vec<Tag>,
     pub(super) begun_at: Instant,
     /// The length of the longest value that it has sent or received.
     pub(super) bytes: usize,
@@ -74,6 +76,7 @@ impl Round {
         let (rejected, highest) = (NodeSet::EMPTY, Ballot::ZERO);
         Self {
             tag,
+            readers: Vec::new(),
             begun_at: now,
             bytes: 0,
             resend: Resend::new(now),
@@ -130,11 +133,9 @@ impl Round {
         Message { ballot, accepted, value, ..Message::new(kind, version, key) }
     }
 
-    /// Answers the caller, if there is one.
-    pub(super) fn report<N>(&self, news: N, out: &mut Effects<Message, N>) {
-        if self.tag.is_some() {
-            out.report(self.tag, news);
-        }
+    /// Answers the callers, if there are any.
+    pub(super) fn report<N: Clone>(&self, news: &N, out: &mut Effects<Message, N>) {
+        self.tag.iter().chain(&self.readers).for_each(|tag| out.report(Some(*tag), news.clone()));
     }
 
     /// Takes the answer of the acceptor in this slot. `own` is the slot of this node.
