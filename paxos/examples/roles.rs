@@ -5,10 +5,11 @@
 //! ```
 #![allow(clippy::expect_used, reason = "nothing in this story can fail")]
 
-use synod_paxos::single::{Acceptor, Learner, Promise, Proposal, Proposer, Rejected};
-use synod_transport::ids::{Ballot, NodeId};
-use synod_transport::quorum::{Majority, NodeSet};
-use synod_transport::store::Receipt;
+use std::convert::Infallible;
+
+use synod_paxos::single::{
+    Acceptor, Answer, Ballot, Learner, Majority, NodeId, NodeSet, Promise, Proposal, Proposer, Request,
+};
 
 type Value = &'static str;
 
@@ -19,33 +20,36 @@ struct Talking {
 }
 
 impl Talking {
-    fn prepare(&mut self, ballot: Ballot) -> Result<Promise<Value>, Rejected> {
-        let answer = self.acceptor.prepare(ballot);
-        let stored = Receipt::attest(self.acceptor.last_write());
-        let answer = answer.map(|promise| promise.open(&stored).expect("it is stored"));
-        match &answer {
-            Ok(Promise { accepted: None, .. }) => println!("  acceptor {}: I promise {ballot:?}", self.slot),
-            Ok(Promise { accepted: Some(it), .. }) => {
-                println!("  acceptor {}: I promise {ballot:?}, but have accepted {}", self.slot, it.value);
+    fn ask(&mut self, request: Request<Value>) -> Answer<Value> {
+        let Ok(answer) = self.acceptor.answer(request, |_stored| Ok::<_, Infallible>(()));
+        let words = match &answer {
+            Answer::Promise(Promise { ballot, accepted: None }) => format!("I promise {ballot:?}"),
+            Answer::Promise(Promise { ballot, accepted: Some(it) }) => {
+                format!("I promise {ballot:?}, but have accepted {}", it.value)
             }
-            Err(rejected) => println!("  acceptor {}: no, {rejected}", self.slot),
-        }
+            Answer::Accepted(it) => format!("I accept {} with {:?}", it.value, it.ballot),
+            Answer::Rejected(rejected) => format!("no, {rejected}"),
+        };
+        println!("  acceptor {}: {words}", self.slot);
         answer
     }
 
-    fn accept(&mut self, proposal: Proposal<Value>) -> Result<Proposal<Value>, Rejected> {
-        let answer = self.acceptor.accept(proposal);
-        let stored = Receipt::attest(self.acceptor.last_write());
-        let answer = answer.map(|accepted| accepted.open(&stored).expect("it is stored"));
-        match &answer {
-            Ok(it) => println!("  acceptor {}: I accept {} with {:?}", self.slot, it.value, it.ballot),
-            Err(rejected) => println!("  acceptor {}: no, {rejected}", self.slot),
+    fn prepare(&mut self, ballot: Ballot) -> Result<Promise<Value>, Answer<Value>> {
+        match self.ask(Request::Prepare(ballot)) {
+            Answer::Promise(promise) => Ok(promise),
+            other => Err(other),
         }
-        answer
+    }
+
+    fn accept(&mut self, proposal: Proposal<Value>) -> Result<Proposal<Value>, Answer<Value>> {
+        match self.ask(Request::Accept(proposal)) {
+            Answer::Accepted(proposal) => Ok(proposal),
+            other => Err(other),
+        }
     }
 }
 
-fn main() -> Result<(), Rejected> {
+fn main() -> Result<(), Answer<Value>> {
     let majority = Majority::new(NodeSet::first(3));
     let [mut one, mut two, mut three] = [1, 2, 3].map(|slot| Talking { slot, acceptor: Acceptor::default() });
     let mut learner = Learner::new(majority);

@@ -16,12 +16,39 @@
 //! A value is chosen once a quorum has accepted it with the same ballot. From then on, every proposer finds it in the promises of its own quorum,
 //! because the two quorums have an acceptor in common. And a proposer that finds a value must propose that one: see [`choose`].
 //!
+//! With the feature `serde`, messages and acceptors can be serialized. Here, one proposer reaches two of three acceptors:
+//!
+//! ```
+//! use synod_paxos::single::{Acceptor, Answer, Ballot, Learner, Majority, NodeId, NodeSet, Proposer, Request};
+//!
+//! let quorums = Majority::new(NodeSet::first(3));
+//! let mut acceptors = [Acceptor::default(), Acceptor::default()];
+//! let store = |_: &Acceptor<&str>| std::io::Result::Ok(()); // write it to the disk, and sync
+//!
+//! let ballot = acceptors[0].next_ballot(NodeId::new(1), Ballot::ZERO, store)?.expect("the id is small");
+//! let (mut proposer, mut learner) = (Proposer::new(quorums, ballot, "X"), Learner::new(quorums));
+//! let (mut requests, mut chosen) = (vec![Request::Prepare(ballot)], None);
+//! while let Some(request) = requests.pop() {
+//!     for (slot, acceptor) in acceptors.iter_mut().enumerate() {
+//!         match acceptor.answer(request.clone(), store)? {
+//!             Answer::Promise(it) => requests.extend(proposer.on_promise(slot, it).cloned().map(Request::Accept)),
+//!             Answer::Accepted(proposal) => chosen = learner.on_accepted(slot, proposal),
+//!             Answer::Rejected(it) => println!("try again above {:?}", it.promised),
+//!         }
+//!     }
+//! }
+//! assert_eq!(chosen, Some("X"));
+//! # Ok::<(), std::io::Error>(())
+//! ```
+//!
 //! The names of the steps are those of Leslie Lamport's "Paxos Made Simple" (2001).
 
 use std::collections::BTreeMap;
 
-use synod_traits::ids::{Ballot, NodeId, WriteId};
-use synod_traits::quorum::{NodeSet, Phase, QuorumSystem, Verdict};
+use synod_traits::ids::WriteId;
+pub use synod_traits::ids::{Ballot, NodeId};
+pub use synod_traits::quorum::{Majority, NodeSet};
+use synod_traits::quorum::{Phase, QuorumSystem, Verdict};
 use synod_traits::store::Sealed;
 
 /// How many ballots a [`Learner`] remembers.
@@ -29,6 +56,7 @@ const MAX_BALLOTS: usize = 64;
 
 /// A value, and the ballot with which it was proposed.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Proposal<V> {
     /// The ballot. No two proposals have the same.
     pub ballot: Ballot,
@@ -38,6 +66,7 @@ pub struct Proposal<V> {
 
 /// An acceptor's answer to a prepare request: it will ignore lower ballots.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Promise<V> {
     /// The ballot of the request.
     pub ballot: Ballot,
@@ -48,20 +77,46 @@ pub struct Promise<V> {
 /// The acceptor rejected the request, because it has promised a higher ballot. To try again, begin a ballot above that one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
 #[error("the acceptor has promised ballot {promised:?}")]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Rejected {
     /// The ballot that it has promised.
     pub promised: Ballot,
 }
 
+/// What a proposer sends to all acceptors.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub enum Request<V> {
+    /// Asks for a promise (phase 1a).
+    Prepare(Ballot),
+    /// Asks to accept what [`Proposer::on_promise`] has returned (phase 2a).
+    Accept(Proposal<V>),
+}
+
+/// What an acceptor answers.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub enum Answer<V> {
+    /// Send it to [`Proposer::on_promise`] (phase 1b).
+    Promise(Promise<V>),
+    /// Send it to [`Learner::on_accepted`] of all learners (phase 2b).
+    Accepted(Proposal<V>),
+    /// Tell the proposer, which may try a higher ballot.
+    Rejected(Rejected),
+}
+
 /// Votes for proposals, and keeps its promises.
 ///
-/// Store the acceptor after each successful call, and only then send the answer. That's why answers are [`Sealed`]: they open with a receipt
+/// An answer may be sent only once the acceptor is stored. [`answer`](Self::answer) and [`next_ballot`](Self::next_ballot) call your function for
+/// that. For a store that works in the background, the other methods return [`Sealed`] answers, which open with a receipt
 /// for the write [`last_write`](Self::last_write). An acceptor that has forgotten something must not answer any more. If it has lost its
 /// disk, replace it with a new member of the cluster.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Acceptor<V> {
     promised: Ballot,
     accepted: Option<Proposal<V>>,
+    #[cfg_attr(feature = "serde", serde(skip))]
     last_write: WriteId,
 }
 
@@ -98,6 +153,50 @@ impl<V> Acceptor<V> {
 }
 
 impl<V: Clone> Acceptor<V> {
+    /// Returns the answer to send. If the request changes the acceptor, this first calls `store`, which must make the new state durable.
+    ///
+    /// # Errors
+    /// That of `store`. The acceptor is unchanged then.
+    pub fn answer<E>(
+        &mut self,
+        request: Request<V>,
+        store: impl FnOnce(&Self) -> Result<(), E>,
+    ) -> Result<Answer<V>, E> {
+        let answer = self.stored(store, |acceptor| match request {
+            Request::Prepare(ballot) => acceptor.promise(ballot).map(Answer::Promise),
+            Request::Accept(proposal) => acceptor.vote(proposal.clone()).map(|()| Answer::Accepted(proposal)),
+        })?;
+        Ok(answer.unwrap_or_else(Answer::Rejected))
+    }
+
+    /// Like [`begin`](Self::begin), but calls `store` as [`answer`](Self::answer) does, and returns the ballot for a [`Proposer`].
+    ///
+    /// # Errors
+    /// That of `store`. The acceptor is unchanged then.
+    pub fn next_ballot<E>(
+        &mut self,
+        node: NodeId,
+        above: Ballot,
+        store: impl FnOnce(&Self) -> Result<(), E>,
+    ) -> Result<Option<Ballot>, E> {
+        self.stored(store, |acceptor| Some(acceptor.promise_next(node, above)?.ballot))
+    }
+
+    /// Changes a copy, so that a repeated request isn't answered from a state that failed to be stored.
+    fn stored<T, E>(
+        &mut self,
+        store: impl FnOnce(&Self) -> Result<(), E>,
+        change: impl FnOnce(&mut Self) -> T,
+    ) -> Result<T, E> {
+        let mut changed = self.clone();
+        let result = change(&mut changed);
+        if changed.last_write != self.last_write {
+            store(&changed)?;
+            *self = changed;
+        }
+        Ok(result)
+    }
+
     /// Begins a ballot for the proposer on the same node, and promises it to itself. Since the promise is stored before anybody hears of the
     /// ballot, no ballot is ever used twice, not even after a crash. `above` is the highest ballot in a rejection, if there was one.
     ///

@@ -8,4 +8,5 @@ mod machines;
 mod node;
 mod paper;
 mod registers;
+mod single;
 mod stacks;

@@ -159,6 +159,7 @@ impl fmt::Debug for Position {
 /// assert_eq!(first.next(NodeId::new(70_000)), None, "only ids up to 65535 fit");
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub struct Ballot(u64);
 
 impl Ballot {

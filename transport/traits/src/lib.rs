@@ -8,6 +8,10 @@
 
 extern crate alloc;
 
+// Only the types of other features use it.
+#[cfg(feature = "serde")]
+use serde as _;
+
 #[cfg(feature = "ceiling")]
 pub mod ceiling;
 #[cfg(feature = "cow-map")]
