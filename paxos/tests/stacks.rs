@@ -17,5 +17,6 @@ mod common;
 mod drivers;
 mod fleet;
 mod identity;
+mod raw;
 mod restarts;
 mod slow_links;

@@ -18,6 +18,8 @@
 pub mod host;
 #[cfg(feature = "traits")]
 pub mod net;
+#[cfg(all(feature = "host", feature = "replication"))]
+mod raw;
 #[cfg(feature = "traits")]
 pub mod store;
 #[cfg(feature = "testing")]
@@ -25,6 +27,8 @@ pub mod testing;
 #[cfg(feature = "traits")]
 pub mod trace;
 
+#[cfg(all(feature = "host", feature = "replication"))]
+pub use raw::{OpenError, Output, RawNode};
 #[cfg(feature = "ceiling")]
 pub use synod_traits::ceiling;
 #[cfg(feature = "cow-map")]
