@@ -16,6 +16,7 @@
 //! - S26: a change that may have taken effect is repeated (scylladb 25602). See `paxos_s21_s26_*`, the fault
 //!   `repeat-change`.
 
+#[path = "waiting.rs"]
 mod waiting;
 
 use core::time::Duration;

@@ -17,7 +17,7 @@ pub(super) const RULES: [Rule; 9] = [
     ("a request can't end a lease that was renewed since", overtaken),
     ("only the log renews a lease that may have ended", no_renewal_after_a_request),
     ("a long lease doesn't start again with each grantor", long_leases),
-    ("a lock rests after its holder has disappeared", rest),
+    ("a lock rests after its holder has disappeared", lock_delay),
     ("a waiting claim ends too", waiting),
     ("a clock that jumps ends no lease", jumps),
 ];
