@@ -15,7 +15,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use crate::keys::Tag;
+use crate::keys::{CIPHER_BYTES, Tag};
 use crate::shared::{Shared, Transfers};
 use crate::stream::{self, Header};
 
@@ -121,13 +121,17 @@ impl Incoming {
         slot: Slot,
     ) -> io::Result<Arrived> {
         let len = usize::try_from(header.len).map_err(io::Error::other)?;
-        if len > self.shared.options.max_frame_bytes {
+        let added = if header.is_encrypted { CIPHER_BYTES } else { 0 };
+        if len.saturating_sub(added) > self.shared.options.max_frame_bytes {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         let room = self.transfers.start(header.class).await?;
         drop(slot);
-        let bytes = stream::receive_frame(stream, len, tag).await?.into();
-        let received = Received { from: header.from, class: header.class, bytes };
+        let mut bytes = stream::receive_frame(stream, len, tag).await?;
+        if header.is_encrypted {
+            bytes = self.shared.keys.decrypt(stream::FRAME, &bytes).ok_or(io::ErrorKind::InvalidData)?;
+        }
+        let received = Received { from: header.from, class: header.class, bytes: bytes.into() };
         Ok(Arrived { received, _room: room })
     }
 }

@@ -28,7 +28,7 @@ const SENT_TAGS: usize = 256;
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 const REPORTS: usize = 16;
 
-/// Another node and this one reject each other's datagrams, because their keys or their clusters differ. Its text names the cause and the
+/// Another node and this one reject each other's datagrams, because their keys or their clusters differ, or the other one doesn't encrypt. Its text names the cause and the
 /// remedy.
 ///
 /// It comes from datagrams that aren't authentic, so show it to an operator, but don't act on it.
@@ -46,6 +46,7 @@ enum Cause {
     OtherCluster,
     /// A node without keys can't tell the last two apart from a datagram.
     KeysOrOtherCluster,
+    Unencrypted,
 }
 
 impl Mismatch {
@@ -66,6 +67,10 @@ impl fmt::Display for Mismatch {
             Cause::OtherCluster => ("belongs to another cluster", "cluster"),
             Cause::KeysOrOtherCluster => {
                 ("has keys, but this node has none, or it belongs to another cluster", "key and cluster")
+            }
+            Cause::Unencrypted => {
+                let remedy = "if it runs release 7, it can't hear this node until you call `Keys::set_encryption(false)`";
+                return write!(f, "the node at {} doesn't encrypt; {remedy}", self.address);
             }
         };
         write!(f, "the node at {} {cause}; if they belong together, give both the same {same}", self.address)
@@ -130,6 +135,11 @@ impl Mismatches {
         };
         self.report(source, cause);
         Some([&[NOTICE, self.has_keys.into()][..], tag].concat())
+    }
+
+    /// Reports a node whose datagram was accepted, although only this one encrypts.
+    pub(crate) fn unencrypted(&mut self, source: SocketAddr) {
+        self.report(source, Cause::Unencrypted);
     }
 
     fn report(&mut self, address: SocketAddr, cause: Cause) {

@@ -31,7 +31,7 @@ pub struct UdpOptions {
     pub id: NodeId,
     /// The address to listen on, with both UDP and TCP. With port 0, the system chooses a port.
     pub listen: SocketAddr,
-    /// The keys that authenticate frames. All nodes need the same ones.
+    /// The keys that encrypt and authenticate frames. All nodes need the same ones.
     pub keys: Option<Keys>,
     /// The other nodes. [`Peers`](crate::Peers) can change them later.
     pub peers: BTreeMap<NodeId, SocketAddr>,
@@ -102,7 +102,7 @@ impl UdpOptions {
     pub(crate) fn check(&self) -> Result<(), UdpError> {
         let wrong = |field, reason| Err(UdpError::Option { field, reason });
         if !(OVERHEAD_BYTES..=LARGEST_DATAGRAM).contains(&self.max_datagram_bytes) {
-            return wrong("max_datagram_bytes", "must be between 26 and 65507");
+            return wrong("max_datagram_bytes", "must be between 50 and 65507");
         }
         if u32::try_from(self.max_frame_bytes).is_err() {
             return wrong("max_frame_bytes", "must be below 2^32");

@@ -140,9 +140,13 @@ impl Queues {
             io::Result::Ok((stream, challenge))
         };
         let (mut stream, challenge) = timeout(options.handshake_timeout, connect).await??;
+        let (key, is_encrypted, mut bytes) = (keys.signing(), keys.encrypts(), Vec::new());
+        if is_encrypted {
+            key.encrypt(stream::FRAME, &frame, &mut bytes)?;
+        }
+        let frame = if is_encrypted { bytes.into() } else { frame.join() };
         let (port, len) = (options.listen.port(), u32::try_from(frame.len()).map_err(io::Error::other)?);
-        let (header, frame) = (Header { from: options.id, class, port, len }, frame.join());
-        let key = keys.signing();
+        let header = Header { from: options.id, class, port, len, is_encrypted };
         let sending = stream::send(&mut stream, &key, options.cluster, challenge, &header, &frame);
         timeout(options.transfer_timeout, sending).await?
     }

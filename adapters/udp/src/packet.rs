@@ -21,17 +21,25 @@
 //! - For a TCP frame: `frame`, the cluster's id, the challenge, the header and the frame.
 //!
 //! Without keys, the key is 64 zero bytes, so the tag is only a checksum.
+//!
+//! With keys, the first byte is `0xD3` instead, and the frame is encrypted with XChaCha20-Poly1305: a random nonce of 24 bytes, the ciphertext,
+//! and a tag of 16 bytes. The cipher's key is the HMAC of `encryption`. In a datagram, that tag replaces the HMAC, and also covers
+//! `datagram`, the cluster's id and the header. Over TCP, these three parts take the place of the frame, and the cipher's tag covers `frame`.
+
+use std::io;
 
 use synod_transport::ids::{ClusterId, NodeId};
 use synod_transport::net::{Class, Frame};
 
-use crate::keys::{Keys, TAG_BYTES};
+use crate::keys::{CIPHER_BYTES, Keys, TAG_BYTES, append};
 
-/// The first byte of every datagram and of every stream. It also tells our protocol from others.
-pub(crate) const VERSION: u8 = 0xD1;
+/// The first byte of a datagram or a stream that is only signed. It also tells our protocol from others.
+pub(crate) const SIGNED: u8 = 0xD1;
+/// The same if the frame is encrypted.
+pub(crate) const ENCRYPTED: u8 = 0xD3;
 
-/// How many bytes a datagram has besides the frame.
-pub const OVERHEAD_BYTES: usize = HEADER_BYTES + TAG_BYTES;
+/// How many bytes a datagram has besides the frame, at most.
+pub const OVERHEAD_BYTES: usize = HEADER_BYTES + CIPHER_BYTES;
 
 const HEADER_BYTES: usize = 10;
 
@@ -46,35 +54,41 @@ pub(crate) fn seal(
     from: NodeId,
     class: Class,
     frame: &Frame,
-) {
+) -> io::Result<()> {
+    let (key, encrypts) = (keys.signing(), keys.encrypts());
     packet.clear();
-    packet.extend_from_slice(&[VERSION, class.number()]);
+    packet.extend_from_slice(&[if encrypts { ENCRYPTED } else { SIGNED }, class.number()]);
     packet.extend_from_slice(&from.get().to_le_bytes());
-    packet.extend_from_slice(&frame.head);
-    frame.parts.iter().for_each(|part| packet.extend_from_slice(part));
-    let tag = keys.signing().start(&[PURPOSE, &cluster.0.to_le_bytes(), packet]).finish();
+    if encrypts {
+        return key.encrypt(&[PURPOSE, &cluster.0.to_le_bytes(), packet].concat(), frame, packet);
+    }
+    append(frame, packet);
+    let tag = key.start(&[PURPOSE, &cluster.0.to_le_bytes(), packet]).finish();
     packet.extend_from_slice(&tag);
+    Ok(())
 }
 
 /// Returns the sender, class and frame of a datagram, or `None` unless its tag is right.
-pub(crate) fn open<'a>(
-    packet: &'a [u8],
-    keys: &Keys,
-    cluster: ClusterId,
-) -> Option<(NodeId, Class, &'a [u8])> {
-    let (signed, tag) = packet.split_last_chunk()?;
-    let ([VERSION, class, from @ ..], frame) = signed.split_first_chunk::<HEADER_BYTES>()? else {
-        return None;
+pub(crate) fn open(packet: &[u8], keys: &Keys, cluster: ClusterId) -> Option<(NodeId, Class, Vec<u8>)> {
+    let (header @ [form, class, from @ ..], rest) = packet.split_first_chunk::<HEADER_BYTES>()?;
+    let (class, cluster) = (Class::from_number(*class)?, cluster.0.to_le_bytes());
+    let frame = match *form {
+        ENCRYPTED => keys.decrypt(&[PURPOSE, &cluster, header].concat(), rest)?,
+        SIGNED => {
+            let (frame, tag) = rest.split_last_chunk()?;
+            keys.verify(&[PURPOSE, &cluster, header, frame], tag).map(|_| frame.to_vec())?
+        }
+        _ => return None,
     };
-    let class = Class::from_number(*class)?;
-    keys.verify(&[PURPOSE, &cluster.0.to_le_bytes(), signed], tag)?;
     Some((NodeId::new(u64::from_le_bytes(*from)), class, frame))
 }
 
 /// The tag of a packet that has the form of a datagram, whether it is right or not.
 pub(crate) fn tag_of(packet: &[u8]) -> Option<&[u8; TAG_BYTES]> {
     let (signed, tag) = packet.split_last_chunk()?;
-    let ([VERSION, class, ..], _) = signed.split_first_chunk::<HEADER_BYTES>()? else { return None };
+    let ([SIGNED | ENCRYPTED, class, ..], _) = signed.split_first_chunk::<HEADER_BYTES>()? else {
+        return None;
+    };
     Class::from_number(*class).map(|_| tag)
 }
 
@@ -95,7 +109,8 @@ mod tests {
         for round in 0..300_000 {
             if round % 30 == 0 {
                 let frame = Frame::new(vec![byte(&mut rng); round / 30 % 60].into());
-                seal(&mut packet, &keys, CLUSTER, NodeId::new(rng.next_u64()), Class::Data, &frame);
+                keys.set_encryption(round % 60 == 0);
+                seal(&mut packet, &keys, CLUSTER, NodeId::new(rng.next_u64()), Class::Data, &frame).unwrap();
                 assert!(open(&packet, &keys, CLUSTER).is_some());
             }
             changed.clone_from(&packet);

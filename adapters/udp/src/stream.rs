@@ -18,14 +18,14 @@ use tokio::net::TcpStream;
 use tokio::task::yield_now;
 
 use crate::keys::{Key, Keys, TAG_BYTES, Tag};
-use crate::packet::VERSION;
+use crate::packet::{ENCRYPTED, SIGNED};
 
 const HEADER_BYTES: usize = 16;
 const RECEIVED: u8 = 1;
 
 /// Come first in the bytes that a tag covers, so that no tag can take the place of another.
 const HEADER: &[u8] = b"header";
-const FRAME: &[u8] = b"frame";
+pub(crate) const FRAME: &[u8] = b"frame";
 
 /// How much is sent or received at a time. Other tasks run in between, such as the one that sends small frames.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -40,24 +40,29 @@ pub(crate) struct Header {
     pub(crate) class: Class,
     /// Where the sender listens. The connection comes from another port.
     pub(crate) port: u16,
-    /// The frame's length in bytes.
+    /// The frame's length in bytes, with what encryption adds.
     pub(crate) len: u32,
+    pub(crate) is_encrypted: bool,
 }
 
 impl Header {
     fn encode(&self) -> [u8; HEADER_BYTES] {
         let [a, b, c, d, e, f, g, h] = self.from.get().to_le_bytes();
         let ([i, j], [k, l, m, n]) = (self.port.to_le_bytes(), self.len.to_le_bytes());
-        [VERSION, self.class.number(), a, b, c, d, e, f, g, h, i, j, k, l, m, n]
+        let form = if self.is_encrypted { ENCRYPTED } else { SIGNED };
+        [form, self.class.number(), a, b, c, d, e, f, g, h, i, j, k, l, m, n]
     }
 
     fn decode(bytes: &[u8; HEADER_BYTES]) -> Option<Self> {
-        let &[VERSION, class, a, b, c, d, e, f, g, h, i, j, k, l, m, n] = bytes else { return None };
+        let &[form @ (SIGNED | ENCRYPTED), class, a, b, c, d, e, f, g, h, i, j, k, l, m, n] = bytes else {
+            return None;
+        };
         Some(Self {
             from: NodeId::new(u64::from_le_bytes([a, b, c, d, e, f, g, h])),
             class: Class::from_number(class)?,
             port: u16::from_le_bytes([i, j]),
             len: u32::from_le_bytes([k, l, m, n]),
+            is_encrypted: form == ENCRYPTED,
         })
     }
 }

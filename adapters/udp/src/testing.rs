@@ -7,13 +7,12 @@ use crate::keys::Keys;
 use crate::packet;
 
 /// Returns the sender, class and frame of a datagram, or `None` if it is rejected.
-pub fn open<'a>(packet: &'a [u8], keys: &Keys, cluster: ClusterId) -> Option<(NodeId, Class, &'a [u8])> {
+pub fn open(packet: &[u8], keys: &Keys, cluster: ClusterId) -> Option<(NodeId, Class, Vec<u8>)> {
     packet::open(packet, keys, cluster)
 }
 
-/// Encodes a datagram.
-pub fn seal(keys: &Keys, cluster: ClusterId, from: NodeId, class: Class, frame: &Frame) -> Vec<u8> {
+/// Encodes a datagram. `None` if the system has no random bits.
+pub fn seal(keys: &Keys, cluster: ClusterId, from: NodeId, class: Class, frame: &Frame) -> Option<Vec<u8>> {
     let mut packet = Vec::new();
-    packet::seal(&mut packet, keys, cluster, from, class, frame);
-    packet
+    packet::seal(&mut packet, keys, cluster, from, class, frame).ok().map(|()| packet)
 }

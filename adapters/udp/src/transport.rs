@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
 use socket2::SockRef;
 use synod_transport::ids::NodeId;
 use synod_transport::net::{Class, Closed, Frame, Inbound, Received, SendError, Transport};
@@ -20,7 +19,7 @@ use crate::incoming::{Arrived, Listener, accept};
 use crate::mismatch::{Mismatch, Mismatches};
 use crate::options::UdpOptions;
 use crate::outgoing::Outgoing;
-use crate::packet::{OVERHEAD_BYTES, open, seal};
+use crate::packet::{OVERHEAD_BYTES, SIGNED, open, seal};
 use crate::peers::Peers;
 use crate::shared::Shared;
 use crate::stats::Stats;
@@ -154,9 +153,12 @@ impl UdpTransport {
                 }
                 Some((from, ..)) if from == options.id => counters.count(|stats| stats.own_id += 1),
                 Some((from, class, frame)) => {
+                    if keys.encrypts() && buffer.filled().first() == Some(&SIGNED) {
+                        self.mismatches.unencrypted(source);
+                    }
                     peers.learn(from, source);
                     counters.count(|stats| stats.datagrams_received += 1);
-                    out.push(Received { from, class, bytes: Bytes::copy_from_slice(frame) });
+                    out.push(Received { from, class, bytes: frame.into() });
                 }
             }
         }
@@ -186,9 +188,10 @@ impl Transport for UdpTransport {
             let queued = self.outgoing.push(to, class, frame);
             return queued.inspect_err(|_| counters.count(|stats| stats.full += 1));
         }
-        seal(&mut self.sent, keys, options.cluster, options.id, class, &frame);
-        self.mismatches.sent(&self.sent, address);
-        let sent = socket.try_send_to(&self.sent, address);
+        let sent = seal(&mut self.sent, keys, options.cluster, options.id, class, &frame).and_then(|()| {
+            self.mismatches.sent(&self.sent, address);
+            socket.try_send_to(&self.sent, address)
+        });
         let is_full = sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
         counters.count(|stats| match sent {
             Ok(_) => stats.datagrams_sent += 1,

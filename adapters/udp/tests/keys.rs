@@ -195,3 +195,47 @@ fn keys_are_long_enough_and_never_printed() {
     keys.accept(OLD).unwrap();
     assert_eq!(format!("{keys:?}"), "Keys(2)");
 }
+
+/// What a listener on the wire gets to see of a small and of a large frame.
+async fn overheard(options: UdpOptions) -> [Vec<u8>; 2] {
+    let mut a = bind(options).await;
+    let wire = UdpSocket::bind(loopback(0)).await.unwrap();
+    a.peers().set(B, wire.local_addr().unwrap()).unwrap();
+    a.try_send(B, Class::Data, frame("password")).unwrap();
+    let mut small = Vec::with_capacity(2000);
+    within("a datagram", wire.recv_buf(&mut small)).await.unwrap();
+
+    let listener = TcpListener::bind(loopback(0)).await.unwrap();
+    a.peers().set(B, listener.local_addr().unwrap()).unwrap();
+    a.try_send(B, Class::Data, frame("password".repeat(1000))).unwrap();
+    let (mut stream, _) = within("a connection", listener.accept()).await.unwrap();
+    stream.write_all(&[0; 16]).await.unwrap();
+    let mut large = vec![0; 8000];
+    within("a frame", stream.read_exact(&mut large)).await.unwrap();
+    [small, large]
+}
+
+#[tokio::test]
+async fn frames_are_encrypted_unless_that_is_turned_off() {
+    for encrypts in [true, false] {
+        let options = with_key(A, OLD);
+        if !encrypts {
+            options.keys.as_ref().unwrap().set_encryption(false);
+        }
+        let is_readable = overheard(options).await.map(|it| it.windows(8).any(|it| it == b"password"));
+        assert_eq!(is_readable, [!encrypts; 2]);
+    }
+}
+
+#[tokio::test]
+async fn encryption_is_turned_on_one_node_at_a_time() {
+    let (a, b) = (with_key(A, OLD), with_key(B, OLD));
+    b.keys.as_ref().unwrap().set_encryption(false);
+    let (mut a, mut b) = pair(a, b).await;
+    let mut mismatches = a.mismatches();
+    for len in [10, LARGE] {
+        deliver(&mut a, B, &mut b, Class::Data, len).await;
+        deliver(&mut b, A, &mut a, Class::Data, len).await;
+    }
+    assert!(mismatches.try_recv().unwrap().to_string().contains("set_encryption"));
+}

@@ -21,7 +21,7 @@ pub struct MemberOptions {
     /// The address to listen on, with UDP and TCP, such as `0.0.0.0:7000`. With keys, a name that this host maps to
     /// loopback, as Debian does with its own name, stands for all addresses. `localhost` and IP addresses mean what they say.
     ///
-    /// Datagrams have at most 1376 bytes. TCP is for the long messages of older members.
+    /// Datagrams have at most 1400 bytes.
     pub listen: String,
     /// Addresses of some other instances. Names are looked up again every 10 s, and up to eight addresses
     /// of a name are used at a time.

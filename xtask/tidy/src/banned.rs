@@ -36,6 +36,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     // For unpredictable ids. Callers can also use a seed.
     ("idgen/Cargo.toml", "getrandom"),
     ("synod/Cargo.toml", "getrandom"),
+    ("adapters/udp/Cargo.toml", "getrandom"),
     ("stack/locks/Cargo.toml", "getrandom"),
     ("stack/replica/Cargo.toml", "getrandom"),
     // For the seed of `random()` in SQL, where no node passes one.
