@@ -118,7 +118,8 @@ impl<D: Detector, K: Ord + Clone> Heartbeats<D, K> {
         self.detectors.remove(peer.borrow());
     }
 
-    /// Finds the peers that have failed by now, and returns how long this process was paused since the last check.
+    /// Finds the peers that have failed by now, and returns how long this process was paused since the last check. Delays of less than an interval
+    /// give the peers more time too, but aren't reported.
     pub fn check(&mut self, now: Instant) -> Duration {
         self.awake.get_or_insert(now);
         self.notice_pause(now);
@@ -139,6 +140,8 @@ impl<D: Detector, K: Ord + Clone> Heartbeats<D, K> {
         let pause = now.since(awake).saturating_sub(self.interval);
         if pause > self.interval {
             self.paused = self.paused.saturating_add(pause);
+        }
+        if !pause.is_zero() {
             self.detectors.values_mut().for_each(|(detector, _)| detector.paused(pause));
         }
     }

@@ -47,7 +47,9 @@ impl Accrual {
 
 impl Detector for Accrual {
     fn heard(&mut self, now: Instant) {
-        if let Some(last) = self.last.replace(now) {
+        // Heartbeats that were queued during a pause arrive together, which says nothing about their sender.
+        let is_spaced = |last: &Instant| now.since(*last).as_secs_f64() >= self.mean / 100.0;
+        if let Some(last) = self.last.replace(now).filter(is_spaced) {
             // A long silence says that the peer was down, not that its heartbeats have become slower.
             let longest = self.mean + self.deviations * self.deviation();
             let difference = now.since(last).as_secs_f64().min(longest) - self.mean;

@@ -121,3 +121,23 @@ fn peers_can_have_names_and_a_timeout_from_the_settings() {
     peers.check(Instant::ZERO.plus(timeout));
     assert_eq!(Vec::from_iter(peers.failed()), ["db-1"]);
 }
+
+#[test]
+fn a_local_stall_of_any_length_fails_no_healthy_peer() {
+    for stall_ms in [1600, 2000, 5000, 600_000] {
+        let mut peers = Heartbeats::new(SECOND, || Accrual::new(8.0, SECOND));
+        let run = |peers: &mut Heartbeats<Accrual, u8>, from_ms: u64| {
+            for now in (0..300).map(|second| Instant::from_millis(from_ms + second * 1000)) {
+                peers.check(now);
+                assert_eq!(peers.failed().count(), 0, "at {now:?}, after {stall_ms} ms");
+                peers.heard(1, now);
+            }
+        };
+        run(&mut peers, 0);
+        let woken = Instant::from_millis(299_000 + stall_ms);
+        peers.check(woken);
+        assert_eq!(peers.failed().count(), 0, "{stall_ms} ms");
+        (0..stall_ms / 1000).for_each(|_| peers.heard(1, woken));
+        run(&mut peers, 300_000 + stall_ms);
+    }
+}
