@@ -51,7 +51,7 @@ fn shorten(ttl: Duration) -> Duration {
 }
 
 impl Lease {
-    /// A lease with the TTL `term`, counted from `sent`, when its request was sent.
+    /// A lease with the TTL `ttl`, counted from `sent`, when its request was sent.
     pub(crate) fn new(clock: Clock, sent: Reading, ttl: Duration, seed: u64) -> Self {
         let holder = Holder::new(sent, shorten(ttl), Options { seed, ..Options::default() });
         let waiting = BTreeMap::new();

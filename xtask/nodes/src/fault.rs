@@ -47,7 +47,7 @@ synod_plant::faults! {
 
     /// A holder believes in its lease for three times its TTL.
     LongLease = "long-lease" breaks "a lock has one holder"
-        edit("lease::shorten", "term - (term / 20).min(Duration::from_millis(100))", "term * 3");
+        edit("lease::shorten", "ttl - (ttl / 20).min(Duration::from_millis(100))", "ttl * 3");
 
     /// A released lock still says that it is held.
     ReleasedIsHeld = "released-is-held" breaks "a lock has one holder"
