@@ -9,3 +9,7 @@
 
 # `Local` of synod-lease reads the clock itself.
 /synod_lease::local/ { s/, System\.monotonic\(\)\)/)/g; s/\(System\.monotonic\(\), /(/g }
+
+# A group of synod-gossip has a name.
+s/Members::join\(id\.parse\(\)\?,/Members::join(id,/
+s/(Members::join|MemberOptions::new)\(/&"", /g

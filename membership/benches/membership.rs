@@ -14,7 +14,7 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use synod_membership::detector::{Accrual, Detector as _};
 use synod_membership::gossip::{Command, Gossip, News, Options, Packet};
 use synod_membership::quorum::{Flexible, Joint};
-use synod_transport::ids::{Incarnation, LogIndex, NodeId};
+use synod_transport::ids::{LogIndex, NodeId};
 use synod_transport::machine::{Effects, Input, Machine as _};
 use synod_transport::quorum::{Majority, NodeSet, Phase, QuorumSystem};
 use synod_transport::time::Instant;
@@ -34,7 +34,7 @@ impl Group {
     fn converged(size: u16) -> Self {
         let node = |port: u16| {
             let id = NodeId::new(port.into());
-            let mut options = Options::new(id, Incarnation::new(1), ([127, 0, 0, 1], port).into());
+            let mut options = Options::new(id, Duration::from_millis(1), ([127, 0, 0, 1], port).into());
             options.seeds = (port > 1).then_some(NodeId::new(1)).into_iter().collect();
             (options.seed, options.period) = (port.into(), PERIOD);
             (Gossip::new(options), Instant::ZERO)

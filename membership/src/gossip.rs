@@ -14,7 +14,8 @@
 //! The protocol is SWIM (Das, Gupta, Motivala, 2002) with Lifeguard (Dadgar, Phillips, Currey, 2018): a node that gets few answers
 //! assumes that it may be the slow one, and lengthens its timeouts.
 //!
-//! [`Gossip`] is a [`Machine`](synod_traits::machine::Machine), so a driver has to connect it to a network. The crate `synod-gossip` does that for UDP.
+//! [`Gossip`] is a [`Machine`](synod_traits::machine::Machine), so a driver has to connect it to a network. The crate `synod-gossip` does that for UDP,
+//! and `RawNode` of `synod-transport` for your own event loop.
 //! A driver of your own must send each node's id along with its messages, and pass that id as the sender. An address doesn't identify
 //! a node, because another process may have taken it over.
 //!
@@ -22,35 +23,27 @@
 //! many leave together. Two clusters never mix.
 //!
 //! # Values
-//! Members can set and delete small values. Of two concurrent updates of a key, the one with the higher
-//! version wins. Of two concurrent writes that create a key, the later one wins, judged by each value's
-//! *age*: the time since it was written. An earlier write can win in these cases:
+//! Members can set and delete small values. A write beats every write of its key that its member has seen. Of two concurrent writes, the one
+//! that is later by its member's wall clock wins. A member sends each write once to all others, which repair losses by comparing hashes.
 //!
-//! - The writes are closer together than the error of their ages, which comes from delays and clock drift.
-//! - Three or more writes are concurrent, and the process of the last one has ended.
-//! - Dozens of processes have created the key independently, so that versions decide.
-//! - A member's clock stood still unnoticed, as in a paused virtual machine or a sleeping Mac.
+//! A member gives up a value only on the evidence that it was replaced or deleted. That evidence is limited:
 //!
-//! A deleted key leaves a tombstone. Beyond 1024 tombstones, a member drops the oldest until 512 are left,
-//! but none that it has had for less than 60 periods. With 2048 tombstones, it refuses new keys until the
-//! oldest are that old. Dropping tombstones has two risks:
-//!
-//! - A deleted key can return from a member whose clock stood still, or that updated the key many times while
-//!   it was cut off.
-//! - If one side of a partition deletes more than 512 keys, an older key that only the other side knows can
-//!   be lost.
+//! - A deletion also beats earlier writes that it hasn't seen, but only while it is among the latest 1024 deletions.
+//! - Members remember the latest 1024 processes whose writes are all obsolete. If a member is cut off for longer than that, it can bring back
+//!   a deleted value of an older process.
 
 mod contact;
+mod exchange;
 mod joining;
 mod learning;
 mod leaving;
+mod ledger;
 mod member;
 mod message;
-mod note;
 mod options;
-mod past;
 mod probing;
 mod reconnect;
+mod release7;
 mod spread;
 mod state;
 mod step;
@@ -61,7 +54,7 @@ mod telling;
 mod value;
 mod writes;
 
-pub use member::{MAX_METADATA, Member, State, Version};
+pub use member::{MAX_METADATA, MAX_NAME, Member, State, Version, id_of};
 pub use message::Packet;
 pub use options::Options;
 pub use state::{Command, Gossip, News};

@@ -19,6 +19,7 @@ fn is_slow((name, _): &rules::Rule) -> bool {
     let others = [
         "a newcomer gets many values in datagrams",
         "all nodes keep the same values if there are too many",
+        "a change costs each member little more than its value",
         "f15: lost messages rarely make a node look dead",
     ];
     others.contains(name)

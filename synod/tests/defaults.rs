@@ -20,7 +20,7 @@ type Fields = BTreeMap<String, String>;
 async fn the_page_has_every_field_with_its_default() {
     let address = SocketAddr::from(([127, 0, 0, 1], 7000));
     let node = NodeOptions::new(address);
-    let gossip = synod::membership::gossip::Options::new(ID, Incarnation::default(), address);
+    let gossip = synod::membership::gossip::Options::new(ID, Duration::ZERO, address);
     let (group_spec, locks) = of_a_running_node().await;
     // The fields that are left out are arguments of the constructors, and have no default.
     let mut types = BTreeMap::from([
@@ -36,7 +36,10 @@ async fn the_page_has_every_field_with_its_default() {
         ("`synod_node::Options`", fields(&node.driver)),
         ("`synod_wal::Options`", fields(&synod_wal::Options::default())),
         ("`synod_redb::Options`", fields(&synod_redb::Options::default())),
-        ("`synod_membership::gossip::Options`", without(fields(&gossip), &["id", "incarnation", "address"])),
+        (
+            "`synod_membership::gossip::Options`",
+            without(fields(&gossip), &["id", "started_at", "incarnation", "address"]),
+        ),
         ("`synod_lease::holder::Options`", fields(&synod::lease::holder::Options::default())),
         ("`synod_clock::hybrid::Options`", fields(&synod::clock::hybrid::Options::default())),
         ("`synod_transport::ceiling::KeeperOptions`", fields(&KeeperOptions::default())),

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 fn options(id: u64, seeds: &[&Members]) -> MemberOptions {
     let seeds = seeds.iter().map(|it| it.address().to_string());
-    let mut options = MemberOptions::new(id, "127.0.0.1:0", seeds);
+    let mut options = MemberOptions::new("test", id, "127.0.0.1:0", seeds);
     options.period = Duration::from_millis(50);
     options.keys = Some(Keys::new([1; 32]).unwrap());
     options

@@ -131,6 +131,8 @@ async fn notices_are_few_and_shorter_than_their_cause() {
 
 /// The length of a connection's header with its tag.
 const HEADER: usize = 32;
+/// The length of a large frame with its nonce and the cipher's tag.
+const SEALED: usize = 24 + LARGE + 16;
 
 /// Lets A send a large frame to B, but the connection leads to us. Returns everything that A has sent.
 async fn intercept(a: &mut UdpTransport, challenge: [u8; 16]) -> Vec<u8> {
@@ -139,7 +141,7 @@ async fn intercept(a: &mut UdpTransport, challenge: [u8; 16]) -> Vec<u8> {
     a.try_send(B, Class::Bulk, frame(vec![7; LARGE])).unwrap();
     let (mut from_a, _) = within("a connection", listener.accept()).await.unwrap();
     from_a.write_all(&challenge).await.unwrap();
-    let mut sent = vec![0; HEADER + LARGE + 16];
+    let mut sent = vec![0; HEADER + SEALED + 16];
     within("the frame", from_a.read_exact(&mut sent)).await.unwrap();
     sent
 }
@@ -161,7 +163,7 @@ async fn changed_and_recorded_connections_are_rejected() {
     to_b.write_all(&recorded[..HEADER]).await.unwrap();
     until(&mut b, "a replay", |stats| stats.rejected == 1).await;
 
-    let end = HEADER + LARGE;
+    let end = HEADER + SEALED;
     for (count, at) in (1..).zip([0, 1, 2, 10, 12, 15, 16, 31, HEADER, end - 1, end, end + 15]) {
         let (mut to_b, challenge) = connect(&b).await;
         let mut changed = intercept(&mut a, challenge).await;

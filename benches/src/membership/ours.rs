@@ -68,7 +68,8 @@ impl<const LIFEGUARD: bool> Ours<LIFEGUARD> {
 impl<const LIFEGUARD: bool> Node for Ours<LIFEGUARD> {
     fn new(id: u64, seed: Option<u64>, random: u64, _nodes: u64) -> Self {
         let port = u16::try_from(id).unwrap_or(u16::MAX);
-        let mut options = Options::new(NodeId::new(id), Incarnation::new(1), ([10, 0, 0, 1], port).into());
+        let mut options =
+            Options::new(NodeId::new(id), Duration::from_millis(1), ([10, 0, 0, 1], port).into());
         options.seeds = seed.into_iter().map(NodeId::new).collect();
         options.seed = random;
         options.lifeguard = LIFEGUARD;

@@ -4,7 +4,7 @@
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let args: Vec<String> = std::env::args().collect();
     let [_, id, listen, seeds] = &args[..] else { return Err("usage: ID HOST:PORT SEED,SEED".into()) };
-    let mut members = synod_gossip::Members::join(id.parse()?, listen, [seeds]).await?;
+    let mut members = synod_gossip::Members::join("orders", id, listen, [seeds]).await?;
     while let Some(event) = members.next().await {
         println!("{event}: {:?}", members.list().iter().map(|it| (it.id, it.state)).collect::<Vec<_>>());
     }

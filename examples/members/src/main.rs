@@ -21,7 +21,7 @@ struct Args {
     #[arg(long = "seed", default_values = ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"])]
     seeds: Vec<String>,
     /// The name of the group. Groups with different names ignore each other
-    #[arg(long, default_value = "")]
+    #[arg(long, default_value = "example")]
     cluster: String,
     /// A secret that all members share, of 32 random bytes. Needed between hosts
     #[arg(long, env = "MEMBERS_KEY", hide_env_values = true)]
@@ -38,8 +38,7 @@ struct Args {
 async fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     let listen = args.listen.unwrap_or_else(|| format!("127.0.0.1:{}", args.id.saturating_add(7000)));
-    let mut options = MemberOptions::new(args.id, listen, args.seeds);
-    options.cluster = args.cluster;
+    let mut options = MemberOptions::new(args.cluster, args.id, listen, args.seeds);
     options.keys = args.key.map(Keys::new).transpose()?;
     options.metadata = args.metadata.into();
     options.period = Duration::from_millis(args.period_ms);

@@ -156,7 +156,7 @@ impl Node {
         if self.members.is_none() {
             let own = usize::try_from(self.id - 1)?;
             let listen = ADDRESSES.get(own).copied().unwrap_or_default();
-            self.members = Some(Members::join(self.id, listen, ADDRESSES).await?);
+            self.members = Some(Members::join("siblings", self.id, listen, ADDRESSES).await?);
         }
         Ok(())
     }

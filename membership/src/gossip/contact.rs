@@ -17,6 +17,7 @@ impl Gossip {
         if self.must_broadcast && now >= self.next_broadcast {
             self.broadcast(now, effects);
         }
+        self.broadcast_writes(now, effects);
         if now >= self.next_news {
             self.next_news = Instant::MAX;
             for other in self.some_others(NEWS_RECEIVERS, self.options.id) {
@@ -45,6 +46,7 @@ impl Gossip {
             self.differs_since = None;
             return;
         }
+        self.compare_values(now, with, effects);
         let since = *self.differs_since.get_or_insert(now);
         let spreading = self.options.period * (self.table.live().max(1).ilog2() + 2);
         if now.since(since) >= spreading {

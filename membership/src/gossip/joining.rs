@@ -1,6 +1,6 @@
 //! Completes the first sync of a process, and introduces the process to the members that it learns of.
 //!
-//! The answer to a digest has many messages, and none is marked as the last. But each has a fingerprint
+//! An exchange of values has many messages, and none is marked as the last. But each has a fingerprint
 //! of the sender's values, so the sync is complete when this node's values have the same one.
 
 use core::time::Duration;
@@ -9,7 +9,6 @@ use synod_traits::ids::NodeId;
 use synod_traits::time::Instant;
 
 use super::message::Body;
-use super::note::Note;
 use super::state::{Gossip, Out};
 
 /// The longest wait for further seeds after the first answer, and between two attempts to sync.
@@ -26,16 +25,17 @@ impl Gossip {
         self.joining.is_none()
     }
 
-    /// Records whether a node has values that this one may lack. Call it after merging the message.
+    /// Records whether a node has values that this one may lack. Call it after merging the message. `values` is the fingerprint
+    /// of its values, if the message has one.
     pub(super) fn track_join(
         &mut self,
         now: Instant,
         from: NodeId,
         fingerprint: u64,
-        note: Option<&Note>,
-        is_delta: bool,
+        values: Option<u64>,
+        is_answer: bool,
     ) {
-        let (is_same, own_values) = (fingerprint == self.fingerprint(), self.values.live_fingerprint());
+        let (is_same, own_values) = (fingerprint == self.fingerprint(), self.values.fingerprint());
         let Some(joining) = &mut self.joining else { return };
         if joining.peers.is_empty() {
             joining.pause = MAX_PAUSE.min(self.options.period / 5);
@@ -43,9 +43,8 @@ impl Gossip {
         }
         if joining.peers.len() < MAX_PEERS || joining.peers.contains_key(&from) {
             let peer = joining.peers.entry(from).or_default();
-            let has_values = |note: &Note| [0, own_values].contains(&note.live_fingerprint);
-            peer.is_synced = is_same || note.map_or(peer.is_synced, has_values);
-            peer.has_answered |= is_delta;
+            peer.is_synced = is_same || values.map_or(peer.is_synced, |it| [0, own_values].contains(&it));
+            peer.has_answered |= is_answer;
         }
         // The first seed to answer may have just started too, and know nothing.
         let have_answered = self.seeds.iter().all(|it| it.member.is_some() || it.id == self.options.id);

@@ -30,7 +30,7 @@ impl Gossip {
         for rumor in rumors {
             let id = rumor.member.id;
             if id == from && from != self.options.id && self.table.contradicts(&rumor.member) {
-                self.tell(from, &[from], false, effects);
+                self.tell(from, &[from], effects);
             }
             // Other news about an unknown member usually mean that it has just joined, and knows this node from its own sync.
             let is_stranger = (is_sync || !self.is_joined()) && id != from && self.table.get(id).is_none();

@@ -18,14 +18,9 @@ impl Gossip {
     pub(super) fn say_goodbye(&mut self, now: Instant, tag: Tag, effects: &mut Out) {
         let probe = self.new_probe_id();
         self.phase = Phase::Leaving { tag, probe, until: now.plus(self.options.period) };
+        self.next_writes = now;
         let heirs = self.some_others(HEIRS, self.options.id);
-        for heir in &heirs {
-            if !self.writes.held.is_empty() {
-                // Sync first, so that the previous values of the held keys arrive before the ack of the goodbye.
-                self.send_digest(*heir, effects);
-            }
-            self.hand_over_values(*heir, effects);
-        }
+        heirs.iter().for_each(|heir| self.hand_over_values(*heir, effects));
         self.goodbye = Recipients {
             unconfirmed: self.table.live_ids().iter().copied().collect(),
             heirs,
@@ -40,8 +35,14 @@ impl Gossip {
         let Phase::Leaving { tag, probe, until } = self.phase else { return };
         let is_due = now >= self.goodbye.next_attempt;
         let is_heard = self.goodbye.attempts >= ATTEMPTS && !self.goodbye.confirmed.is_empty();
-        if self.goodbye.unconfirmed.is_empty() || is_due && is_heard || now >= until {
-            self.finish_leaving(tag, effects);
+        let is_told = self.goodbye.unconfirmed.is_empty() || is_due && is_heard;
+        let may_stop = |goodbye: &Recipients| is_told && now >= goodbye.quiet_at || now >= until;
+        if may_stop(&self.goodbye) {
+            self.hand_over_again(effects);
+        }
+        if may_stop(&self.goodbye) {
+            self.phase = Phase::Gone;
+            effects.report(Some(tag), News::Done);
         } else if is_due {
             self.goodbye.attempts += 1;
             self.goodbye.next_attempt = now.plus(self.options.period / 10);
@@ -61,25 +62,37 @@ impl Gossip {
         }
     }
 
+    /// Sends the writes of this process, which this node can't be asked for later. The summary lets the heir ask for those of others meanwhile.
+    fn hand_over_values(&self, heir: NodeId, effects: &mut Out) {
+        self.send_values(heir, self.own_writes(0), effects);
+        if self.values.fingerprint() != 0 {
+            self.send_summary(heir, false, effects);
+        }
+    }
+
     pub(super) fn on_goodbye_ack(&mut self, from: NodeId) {
         if self.goodbye.unconfirmed.remove(&from) {
             self.goodbye.confirmed.insert(from);
         }
     }
 
+    /// Keeps a node that is leaving until the other side of an exchange has had time to ask for values.
+    pub(super) fn await_exchange(&mut self) {
+        self.goodbye.quiet_at = self.now.plus(self.options.period / 10);
+    }
+
     /// Hands over the values again if they have changed, or if none of the heirs is known to stay.
-    fn finish_leaving(&mut self, tag: Tag, effects: &mut Out) {
-        self.phase = Phase::Gone;
-        self.release_writes();
-        let Recipients { confirmed, mut heirs, handed_over, .. } = core::mem::take(&mut self.goodbye);
-        let has_changed = handed_over != self.values.fingerprint();
+    fn hand_over_again(&mut self, effects: &mut Out) {
+        let Recipients { confirmed, heirs, handed_over, .. } = &mut self.goodbye;
+        let values = self.values.fingerprint();
+        let has_changed = core::mem::replace(handed_over, values) != values;
         let is_replaced = !confirmed.is_empty() && !heirs.iter().any(|heir| confirmed.contains(heir));
         if is_replaced {
-            heirs = confirmed.into_iter().take(HEIRS).collect();
+            *heirs = confirmed.iter().copied().take(HEIRS).collect();
         }
-        if has_changed || is_replaced {
-            heirs.iter().for_each(|heir| self.hand_over_values(*heir, effects));
+        if values != 0 && (has_changed || is_replaced) {
+            self.goodbye.heirs.iter().for_each(|heir| self.hand_over_values(*heir, effects));
+            self.await_exchange();
         }
-        effects.report(Some(tag), News::Done);
     }
 }

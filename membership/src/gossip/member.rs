@@ -54,18 +54,34 @@ pub struct Version {
 pub struct Member {
     /// Its id.
     pub id: NodeId,
+    /// Its name, which may be empty.
+    pub name: String,
     /// The version of this statement.
     pub version: Version,
     /// Whether it is alive.
     pub state: State,
     /// Where it can be reached.
     pub address: SocketAddr,
-    /// What it says about itself: a name, a role, a zone. At most [`MAX_METADATA`] bytes.
+    /// What it says about itself: a role, a zone. At most [`MAX_METADATA`] bytes.
     pub metadata: Bytes,
 }
 
-/// The longest metadata, in bytes.
+/// The longest metadata, in bytes. A name and its length byte count towards that.
 pub const MAX_METADATA: usize = 512;
+/// The longest name, in bytes.
+pub const MAX_NAME: usize = 255;
+/// Added to the kind of a member's address if a name follows its metadata.
+const NAMED: u8 = 0x80;
+
+/// The id of the member with this name: a decimal number stands for itself, and any other name for its hash of 63 bits.
+pub fn id_of(name: &str) -> NodeId {
+    NodeId::new(name.parse().unwrap_or_else(|_| name.bytes().map(u64::from).fold(0, mix) >> 1))
+}
+
+/// The longest metadata of a member with this name.
+pub(super) const fn metadata_room(name: &str) -> usize {
+    if name.is_empty() { MAX_METADATA } else { MAX_METADATA.saturating_sub(1 + name.len()) }
+}
 
 impl Member {
     /// Whether this statement replaces another one about the same member. Statements are totally ordered, so it doesn't matter
@@ -81,39 +97,53 @@ impl Member {
     /// The number of bytes that [`Member::encode`] writes.
     pub(super) fn encoded_len(&self) -> usize {
         let ip = if self.address.is_ipv4() { 4 } else { 16 };
-        8 + RANK_BYTES + 1 + ip + 2 + 2 + self.metadata.len()
+        8 + RANK_BYTES + 1 + ip + 2 + 2 + self.metadata.len() + (MAX_METADATA - metadata_room(&self.name))
     }
 
     pub(super) fn encode(&self, out: &mut Writer) {
         out.u64(self.id.get());
         encode_rank(self.rank(), out);
+        let named = if self.name.is_empty() { 0 } else { NAMED };
         match self.address.ip() {
             IpAddr::V4(ip) => {
-                out.u8(4);
+                out.u8(4 | named);
                 out.raw(&ip.octets());
             }
             IpAddr::V6(ip) => {
-                out.u8(6);
+                out.u8(6 | named);
                 out.raw(&ip.octets());
             }
         }
         out.u16(self.address.port());
         out.u16(u16::try_from(self.metadata.len()).unwrap_or(u16::MAX));
         out.raw(&self.metadata);
+        if !self.name.is_empty() {
+            out.u8(u8::try_from(self.name.len()).unwrap_or(u8::MAX));
+            out.raw(self.name.as_bytes());
+        }
     }
 
     pub(super) fn decode(from: &mut Reader) -> Result<Self, WireError> {
         let id = from.node()?;
         let (version, state) = decode_rank(from)?;
-        let ip = match from.u8()? {
+        let kind = from.u8()?;
+        let ip = match kind & !NAMED {
             4 => IpAddr::from(from.u32()?.to_le_bytes()),
             6 => IpAddr::from(from.u128()?.to_le_bytes()),
-            kind => return Err(WireError::Undefined { field: "address", value: kind.into() }),
+            _ => return Err(WireError::Undefined { field: "address", value: kind.into() }),
         };
         let address = SocketAddr::new(ip, from.u16()?);
         let metadata = short_bytes(from, "metadata", MAX_METADATA)?;
-        Ok(Self { id, version, state, address, metadata })
+        let name = if kind & NAMED == 0 { String::new() } else { decode_name(from, metadata.len())? };
+        Ok(Self { id, name, version, state, address, metadata })
     }
+}
+
+fn decode_name(from: &mut Reader, metadata_bytes: usize) -> Result<String, WireError> {
+    let len = from.u8()?;
+    let name = String::from_utf8(from.bytes(len.into())?.to_vec()).ok();
+    name.filter(|name| !name.is_empty() && metadata_bytes <= metadata_room(name))
+        .ok_or(WireError::Undefined { field: "name", value: len.into() })
 }
 
 /// Orders the statements about one member.

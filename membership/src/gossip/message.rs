@@ -3,19 +3,17 @@
 use synod_traits::ids::{ClusterId, NodeId};
 use synod_traits::machine::Message;
 use synod_traits::net::Class;
-use synod_traits::time::Instant;
 use synod_traits::trace::Value;
 use synod_traits::wire::{Reader, WireError, Writer};
 
 use super::member::{Member, RANK_BYTES, Rank, State, decode_rank, encode_rank};
-use super::note::Note;
-use super::past::Dated;
-use super::value::Entry;
+use super::store::BUCKETS;
+use super::value::{Dot, Entry, Slice, Write};
 
 /// The length of one line of a digest.
 pub(super) const LINE_BYTES: usize = 8 + RANK_BYTES;
 
-/// A message. Each also carries news about members and values.
+/// A message. Each also carries news about members.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Packet {
     /// The sender's cluster. Nodes of other clusters ignore the packet.
@@ -24,9 +22,8 @@ pub struct Packet {
     pub(super) fingerprint: u64,
     pub(super) body: Body,
     pub(super) members: Vec<Rumor>,
-    pub(super) values: Vec<Entry>,
-    /// Invariant: it has one age for each value.
-    pub(super) note: Option<Note>,
+    /// Values from or for a member of release 7.
+    pub(super) entries: Vec<Entry>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,6 +42,22 @@ pub(super) enum Body {
     Digest { known: Vec<(NodeId, Rank)>, values: u64 },
     /// The answer to a digest. Its news are what the other node lacks.
     Delta { wanted: Vec<NodeId>, wants_values: bool },
+    /// Sums up the sender's values. The receiver lists those that differ.
+    Summary { buckets: Box<[u64; BUCKETS]>, is_answer: bool },
+    /// A part of a broadcast, or of an exchange of values.
+    Values(Box<Values>),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Values {
+    /// Sums up the values of the node that has made this message.
+    pub(super) fingerprint: u64,
+    /// The receiver passes the message on to the members whose ids follow its own, up to this one.
+    pub(super) relay_through: NodeId,
+    pub(super) writes: Vec<Write>,
+    pub(super) slices: Vec<Slice>,
+    /// The writes that the sender asks for.
+    pub(super) wanted: Vec<Dot>,
 }
 
 /// A statement about a member. If it is suspected, `accuser` got no answer from it.
@@ -66,22 +79,12 @@ impl Packet {
 
     /// The most news in one message.
     const MAX_NEWS: u16 = u16::MAX;
-
-    /// Whether the note has room for the age of another value.
-    pub(super) fn takes_value(&self) -> bool {
-        self.values.len() < Note::MAX_AGES
-    }
-
-    pub(super) fn add_value(&mut self, value: &Dated, now: Instant) {
-        self.values.push(value.entry.clone());
-        self.note.iter_mut().for_each(|note| note.ages.push((value.written.age_ns(now), value.past)));
-    }
 }
 
 impl Message for Packet {
     fn class(&self) -> Class {
         match self.body {
-            Body::Digest { .. } | Body::Delta { .. } => Class::Data,
+            Body::Digest { .. } | Body::Delta { .. } | Body::Summary { .. } | Body::Values(_) => Class::Data,
             _ => Class::Control,
         }
     }
@@ -90,18 +93,14 @@ impl Message for Packet {
         out.u128(self.cluster.0);
         out.u64(self.fingerprint);
         self.body.encode(out);
-        let note = self.note.as_ref().map(|note| Rumor { member: note.to_member(), accuser: None });
-        out.u16(u16::try_from(self.members.len() + note.iter().len()).unwrap_or(Self::MAX_NEWS));
-        for rumor in self.members.iter().chain(&note).take(Self::MAX_NEWS.into()) {
+        out.u16(u16::try_from(self.members.len()).unwrap_or(Self::MAX_NEWS));
+        for rumor in self.members.iter().take(Self::MAX_NEWS.into()) {
             rumor.member.encode(out);
             if rumor.member.state == State::Suspect {
                 out.u64(rumor.accuser.unwrap_or_default().get());
             }
         }
-        out.u16(u16::try_from(self.values.len()).unwrap_or(Self::MAX_NEWS));
-        for entry in self.values.iter().take(Self::MAX_NEWS.into()) {
-            entry.encode(out);
-        }
+        encode_list(&self.entries, Entry::encode, out);
     }
 
     fn decode(from: &mut Reader) -> Result<Self, WireError> {
@@ -114,13 +113,7 @@ impl Message for Packet {
             let accuser = if member.state == State::Suspect { Some(from.node()?) } else { None };
             members.push(Rumor { member, accuser });
         }
-        let mut values = Vec::new();
-        for _ in 0..from.u16()? {
-            values.push(Entry::decode(from)?);
-        }
-        let note = members.last().and_then(|last| Note::from_member(&last.member, values.len()));
-        members.truncate(members.len() - note.iter().len());
-        Ok(Self { cluster, fingerprint, body, members, values, note })
+        Ok(Self { cluster, fingerprint, body, members, entries: decode_list(from, Entry::decode)? })
     }
 
     fn name(&self) -> &'static str {
@@ -132,6 +125,8 @@ impl Message for Packet {
             Body::Nack { .. } => "Nack",
             Body::Digest { .. } => "Digest",
             Body::Delta { .. } => "Delta",
+            Body::Summary { .. } => "Summary",
+            Body::Values(_) => "Values",
         }
     }
 
@@ -142,9 +137,14 @@ impl Message for Packet {
 }
 
 impl Body {
-    /// Whether a message with this body has a note even without values.
-    pub(super) const fn has_note(&self) -> bool {
-        matches!(self, Self::Digest { .. } | Self::Delta { .. })
+    /// The fingerprint of the sender's values, if the message has one.
+    pub(super) fn values_fingerprint(&self) -> Option<u64> {
+        match self {
+            Self::Digest { values, .. } => Some(*values),
+            Self::Summary { buckets, .. } => Some(buckets.iter().fold(0, |all, it| all ^ it)),
+            Self::Values(values) => Some(values.fingerprint),
+            _ => None,
+        }
     }
 
     /// The number of bytes that [`Body::encode`] writes.
@@ -155,6 +155,12 @@ impl Body {
             Self::PingFor { .. } => 4 + 8,
             Self::Digest { known, .. } => 8 + 4 + known.len() * LINE_BYTES,
             Self::Delta { wanted, .. } => 1 + 4 + wanted.len() * 8,
+            Self::Summary { .. } => 1 + BUCKETS * 8,
+            Self::Values(it) => {
+                let items =
+                    it.writes.iter().map(Write::encoded_len).chain(it.slices.iter().map(Slice::encoded_len));
+                8 + 8 + 3 * 2 + items.sum::<usize>() + it.wanted.len() * Dot::BYTES
+            }
         }
     }
 
@@ -195,6 +201,19 @@ impl Body {
                     out.u64(id.get());
                 }
             }
+            Self::Summary { buckets, is_answer } => {
+                out.u8(7);
+                out.bool(*is_answer);
+                buckets.iter().for_each(|bucket| out.u64(*bucket));
+            }
+            Self::Values(values) => {
+                out.u8(8);
+                out.u64(values.fingerprint);
+                out.u64(values.relay_through.get());
+                encode_list(&values.writes, Write::encode, out);
+                encode_list(&values.slices, Slice::encode, out);
+                encode_list(&values.wanted, Dot::encode, out);
+            }
         }
     }
 
@@ -217,9 +236,33 @@ impl Body {
                 Self::Delta { wanted, wants_values }
             }
             6 => Self::News,
+            7 => {
+                let (is_answer, mut buckets) = (from.bool("is answer")?, Box::new([0; BUCKETS]));
+                buckets.iter_mut().try_for_each(|bucket| from.u64().map(|it| *bucket = it))?;
+                Self::Summary { buckets, is_answer }
+            }
+            8 => Self::Values(Box::new(Values {
+                fingerprint: from.u64()?,
+                relay_through: from.node()?,
+                writes: decode_list(from, Write::decode)?,
+                slices: decode_list(from, Slice::decode)?,
+                wanted: decode_list(from, Dot::decode)?,
+            })),
             kind => return Err(WireError::Undefined { field: "kind of message", value: kind.into() }),
         })
     }
+}
+
+fn encode_list<T>(items: &[T], encode: fn(&T, &mut Writer), out: &mut Writer) {
+    out.u16(u16::try_from(items.len()).unwrap_or(Packet::MAX_NEWS));
+    items.iter().take(Packet::MAX_NEWS.into()).for_each(|item| encode(item, out));
+}
+
+fn decode_list<T>(
+    from: &mut Reader,
+    decode: fn(&mut Reader) -> Result<T, WireError>,
+) -> Result<Vec<T>, WireError> {
+    (0..from.u16()?).map(|_| decode(from)).collect()
 }
 
 /// Reads the length of a list, which can't be longer than the rest of the message.

@@ -11,8 +11,12 @@ use synod_traits::ids::{ClusterId, Incarnation, NodeId};
 pub struct Options {
     /// The id of this node. No other running node may have it.
     pub id: NodeId,
-    /// Grows with each start of this node, such as the time of the start. If it doesn't, the others notice the restart a little
-    /// later.
+    /// A name that the others see in their lists, of at most [`MAX_NAME`](super::MAX_NAME) bytes. [`id_of`](super::id_of) makes an id from it.
+    /// Default: none. Members of release 7 can't hear a group in which anybody has a name.
+    pub name: String,
+    /// The wall clock at the start, as the time since 1970. It orders concurrent writes, and tells this process's writes from earlier ones.
+    pub started_at: Duration,
+    /// Grows with each start of this node. If it doesn't, the others notice the restart a little later. Default: `started_at` in milliseconds.
     pub incarnation: Incarnation,
     /// Where the others can reach this node.
     pub address: SocketAddr,
@@ -45,9 +49,12 @@ pub struct Options {
 
 impl Options {
     /// The default settings for this node.
-    pub fn new(id: NodeId, incarnation: Incarnation, address: SocketAddr) -> Self {
+    pub fn new(id: NodeId, started_at: Duration, address: SocketAddr) -> Self {
+        let incarnation = Incarnation::new(u64::try_from(started_at.as_millis()).unwrap_or(u64::MAX));
         Self {
             id,
+            name: String::new(),
+            started_at,
             incarnation,
             address,
             cluster: ClusterId::default(),

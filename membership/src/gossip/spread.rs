@@ -18,10 +18,6 @@ impl<K: Ord + Clone> Spread<K> {
         self.sent.is_empty()
     }
 
-    pub(super) fn contains(&self, key: &K) -> bool {
-        self.sent.contains_key(key)
-    }
-
     /// Something has changed, so everybody must hear of it. If most have probably heard of it, count it as `sent` already.
     pub(super) fn add(&mut self, key: K, sent: u32) {
         self.remove(&key);

@@ -10,14 +10,13 @@ use synod_traits::machine::Effects;
 use synod_traits::rng::Rng;
 use synod_traits::time::Instant;
 
-use super::member::{MAX_METADATA, Member, State, Version};
+use super::member::{MAX_NAME, Member, State, Version, metadata_room, mix};
 use super::message::Packet;
 use super::options::Options;
-use super::past::Dated;
 use super::spread::Spread;
 use super::store::Store;
 use super::table::{Change, Table};
-use super::value::Entry;
+use super::value::{Dot, Entry, Origin};
 use crate::detector::Accusations;
 
 /// The most members that a node tells of its start or its new metadata itself. Gossip reaches the others.
@@ -28,15 +27,15 @@ pub(super) const MAX_DIRECT: usize = 128;
 pub enum Command {
     /// Changes what this node says about itself.
     SetMetadata(Bytes),
-    /// Sets a value that all nodes will know. After a start, this node sees the value at once, but passes it on only when it has heard
-    /// the key's previous value or has synced with another node, and at the latest ten periods after the first message. If an older write
-    /// turns up later, the node repeats its own, and a later write wins. [`Gossip::delete`] removes a key.
+    /// Sets a value that all nodes will know. The [module](super#values) says which of two writes wins.
     Set {
         /// The key.
         key: Bytes,
         /// The new value.
         value: Bytes,
     },
+    /// Deletes a key on all nodes, whoever has set it. It is ordered against other writes like [`Set`](Self::Set).
+    Delete(Bytes),
     /// Tests this member next, because something else suggests that it has failed, such as a lost connection.
     Test(NodeId),
     /// Forgets a dead member that will not return. Do this on every node.
@@ -91,6 +90,8 @@ pub(super) struct Recipients {
     /// The members that were sent the values, and the fingerprint of all values at that time.
     pub(super) heirs: Vec<NodeId>,
     pub(super) handed_over: u64,
+    /// Until then, another member may still ask for values.
+    pub(super) quiet_at: Instant,
     pub(super) attempts: u32,
     pub(super) next_attempt: Instant,
 }
@@ -108,7 +109,7 @@ pub(super) struct Joining {
 /// How far the first sync with one node is.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Progress {
-    /// Whether that node has answered a digest. Before that, it may be holding back its writes.
+    /// Whether that node has answered a digest.
     pub(super) has_answered: bool,
     /// Whether this node has all values that the other one has shown.
     pub(super) is_synced: bool,
@@ -148,21 +149,10 @@ pub(super) struct Relay {
     pub(super) deadline: Instant,
 }
 
-/// What this process has written.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Writes {
-    /// The latest entry that this process has published for each key. Invariant: each key is in `Gossip::values`.
-    pub(super) latest: BTreeMap<Bytes, Dated>,
-    /// Writes that only this node sees. Invariant: empty once `is_synced`, and no key is in `Gossip::values`.
-    pub(super) held: BTreeMap<Bytes, Dated>,
-    pub(super) first_contact: Option<Instant>,
-    pub(super) is_synced: bool,
-}
-
 /// One node of a group whose members test each other and spread the news.
 ///
 /// - Create it with [`Gossip::new`], and let a driver call its [`step`](synod_traits::machine::Machine::step).
-/// - Ask it to do something: [`Command`], [`delete`](Self::delete), [`set_address`](Self::set_address).
+/// - Ask it to do something: [`Command`], [`set_address`](Self::set_address).
 /// - Look at what it knows: [`members`](Self::members), [`values`](Self::values), [`health`](Self::health), [`is_joined`](Self::is_joined).
 /// - Hear what changes: [`News`].
 #[derive(Clone, Debug)]
@@ -172,16 +162,19 @@ pub struct Gossip {
     pub(super) table: Table,
     /// The time of the current step.
     pub(super) now: Instant,
-    /// The time that the driver's clock has missed.
-    suspended: Duration,
+    /// When the wall clock was read, and its time since 1970. `None` before the first step.
+    pub(super) wall_clock: Option<(Instant, Duration)>,
     pub(super) values: Store,
-    pub(super) writes: Writes,
-    /// The keys that the current step has dropped because there were too many.
-    pub(super) evicted: BTreeSet<Bytes>,
+    /// The latest write of this process. The first has the number 1.
+    pub(super) last_dot: Dot,
+    /// The number of the first write that wasn't broadcast yet.
+    pub(super) first_unsent: Option<u64>,
+    /// The earliest times for another broadcast of writes, and for another exchange of values.
+    pub(super) next_writes: Instant,
+    pub(super) next_summary: Instant,
     /// How many more messages will say something new about this node itself.
     pub(super) own_news: u32,
     pub(super) news: Spread<NodeId>,
-    pub(super) value_news: Spread<Bytes>,
     /// The live members that are still to be tested in this round, in random order.
     pub(super) round: Vec<NodeId>,
     pub(super) probe: Option<Probe>,
@@ -221,15 +214,17 @@ pub struct Gossip {
 pub(super) type Out = Effects<Packet, News>;
 
 impl Gossip {
-    /// Creates a node that knows only itself. Metadata that is too long is cut off.
+    /// Creates a node that knows only itself. A name or metadata that is too long is cut off.
     pub fn new(mut options: Options) -> Self {
-        options.metadata.truncate(MAX_METADATA);
+        options.name.truncate(options.name.floor_char_boundary(MAX_NAME));
+        options.metadata.truncate(metadata_room(&options.name));
         options.period = options.period.clamp(Duration::from_millis(1), Duration::from_secs(3600));
         options.message_bytes = options.message_bytes.max(1200);
         // The zone of an address means nothing to others, and isn't sent.
         options.address = SocketAddr::new(options.address.ip(), options.address.port());
         let me = Member {
             id: options.id,
+            name: options.name.clone(),
             version: Version { incarnation: options.incarnation, change: 0 },
             state: State::Alive,
             address: options.address,
@@ -247,13 +242,14 @@ impl Gossip {
             phase: Phase::Running,
             table: Table::new(me, options.max_members),
             now: Instant::ZERO,
-            suspended: Duration::ZERO,
+            wall_clock: None,
             values: Store::default(),
-            writes: Writes::default(),
-            evicted: BTreeSet::new(),
+            last_dot: Dot { origin: origin(&options), number: 0 },
+            first_unsent: None,
+            next_writes: Instant::ZERO,
+            next_summary: Instant::ZERO,
             own_news: Self::sends(1),
             news: Spread::new(),
-            value_news: Spread::new(),
             round: Vec::new(),
             probe: None,
             last_probe_id,
@@ -293,10 +289,7 @@ impl Gossip {
 
     /// All values, sorted by key.
     pub fn values(&self) -> impl Iterator<Item = &Entry> {
-        let all = self.values.iter().chain(self.writes.held.values()).map(|it| &it.entry);
-        let mut all: Vec<&Entry> = all.filter(|entry| !entry.is_deleted()).collect();
-        all.sort_by_key(|entry| &entry.key);
-        all.into_iter()
+        self.values.iter().map(|it| &it.entry).filter(|entry| !entry.is_deleted())
     }
 
     /// The health of this node, from 0 (good) to 8.
@@ -312,15 +305,10 @@ impl Gossip {
         }
     }
 
-    /// Tells this node for how long its host has been suspended in total, so that the ages of values include that time. Call this before
-    /// each step if the clock that you pass to `step` stands still during a suspension. Timeouts aren't affected.
-    pub const fn set_suspended(&mut self, total: Duration) {
-        self.suspended = total;
-    }
-
-    /// The time of the current step on a clock that includes suspensions.
-    pub(super) fn age_clock(&self) -> Instant {
-        self.now.plus(self.suspended)
+    /// Tells this node the time since 1970, which orders concurrent writes. Otherwise it counts from [`Options::started_at`], and misses
+    /// corrections of the clock and suspensions of the host. `now` is the time that you pass to `step`.
+    pub const fn set_wall_clock(&mut self, now: Instant, since_1970: Duration) {
+        self.wall_clock = Some((now, since_1970));
     }
 
     /// How often a message about something new is repeated, in a group of this size.
@@ -353,7 +341,7 @@ impl Gossip {
     /// Carries out a command that needs no message.
     pub(super) fn command(&mut self, command: Command) -> News {
         match command {
-            Command::SetMetadata(metadata) if metadata.len() > MAX_METADATA => {
+            Command::SetMetadata(metadata) if metadata.len() > metadata_room(&self.options.name) => {
                 News::Rejected("the metadata is too long")
             }
             Command::SetMetadata(metadata) => {
@@ -364,6 +352,7 @@ impl Gossip {
             Command::Set { key, value } => {
                 self.write(Entry { key, value, version: 0, set_by: self.options.id })
             }
+            Command::Delete(key) => self.write(Entry::tombstone(key)),
             Command::Test(id)
                 if id != self.options.id && self.table.get(id).is_some_and(|it| it.state.is_live()) =>
             {
@@ -380,4 +369,12 @@ impl Gossip {
             }
         }
     }
+}
+
+/// Differs for each start of each node.
+fn origin(options: &Options) -> Origin {
+    let started_ms = u64::try_from(options.started_at.as_millis()).unwrap_or(u64::MAX);
+    let parts =
+        [options.id.get(), options.incarnation.get(), options.seed, options.started_at.subsec_nanos().into()];
+    Origin { started_ms, hash: parts.into_iter().fold(0, mix) }
 }

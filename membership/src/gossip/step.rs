@@ -2,16 +2,14 @@
 
 use core::time::Duration;
 
-use bytes::Bytes;
 use synod_traits::ids::{NodeId, Tag};
-use synod_traits::machine::{Effects, Event, Fatal, Input, Machine, Refusal};
+use synod_traits::machine::{Event, Fatal, Input, Machine, Refusal};
 use synod_traits::time::Instant;
 use synod_traits::trace::Value;
 
 use super::member::State;
 use super::message::{Body, Packet};
 use super::state::{Command, Gossip, News, Out, Phase};
-use super::value::Entry;
 
 impl Machine for Gossip {
     type Message = Packet;
@@ -38,6 +36,7 @@ impl Machine for Gossip {
         effects: &mut Out,
     ) -> Result<(), Fatal> {
         self.now = now;
+        self.wall_clock.get_or_insert((now, self.options.started_at));
         self.notice_pause(now, effects);
         match input {
             Input::Message { from, message, .. } if self.phase != Phase::Gone => {
@@ -55,7 +54,7 @@ impl Machine for Gossip {
             self.on_time(now, effects);
         }
         self.continue_leaving(now, effects);
-        self.report_evictions(effects);
+        self.report_values(effects);
         if self.phase == Phase::Gone {
             self.wake_at = Instant::MAX;
         } else {
@@ -69,28 +68,6 @@ impl Machine for Gossip {
 }
 
 impl Gossip {
-    /// Deletes a key on all nodes, whoever has set it. Call this in place of [`step`](Machine::step). It has the same effects as
-    /// [`Command::Set`], and is ordered against other writes in the same way.
-    ///
-    /// # Errors
-    /// As for `step`.
-    pub fn delete(
-        &mut self,
-        now: Instant,
-        tag: Tag,
-        key: Bytes,
-        effects: &mut Effects<Packet, News>,
-    ) -> Result<(), Fatal> {
-        self.now = now;
-        if self.phase == Phase::Running {
-            let answer = self.write(Entry::tombstone(key));
-            effects.report(Some(tag), answer);
-        } else {
-            effects.events.push(Event::Refused { tag, reason: Refusal::Unsupported });
-        }
-        self.step(now, Input::Wake, effects)
-    }
-
     /// Detects that this process was paused and may have missed acks. It then cancels the probe and extends all suspicions by the pause.
     fn notice_pause(&mut self, now: Instant, effects: &mut Out) {
         let pause = now.since(self.wake_at);
@@ -108,19 +85,15 @@ impl Gossip {
             return;
         }
         let is_sync = matches!(packet.body, Body::Delta { .. });
-        let was_alone = self.table.live() <= 1;
+        let (was_alone, is_release_7) = (self.table.live() <= 1, packet.is_from_release_7());
         self.learn_members(now, from, core::mem::take(&mut packet.members), is_sync, effects);
-        let Packet { fingerprint, body, values, note, .. } = packet;
-        if let Some(note) = &note {
-            self.learn_values(from, values, note, is_sync, effects);
-        }
+        let Packet { fingerprint, body, entries, .. } = packet;
+        self.adopt_entries(entries);
         // A node that is one of its own seeds hears its own digest.
         let is_echo = from == self.options.id;
-        if !is_echo {
-            self.release_if_synced(now, fingerprint, &body);
-        }
         let is_reconnect = matches!(body, Body::Ack { probe } if self.is_reconnect(probe));
-        let is_part_of_sync = is_reconnect || body.has_note();
+        let values = body.values_fingerprint();
+        let is_answer = is_sync || matches!(body, Body::Values(_));
         match body {
             Body::News => {}
             // The sender is about to stop, so gossip would be wasted on it.
@@ -142,11 +115,18 @@ impl Gossip {
             }
             Body::PingFor { probe, target } => self.on_ping_for(now, from, probe, target, effects),
             Body::Nack { probe } => self.on_nack(probe),
-            Body::Digest { known, values } => self.on_digest(from, &known, values, effects),
-            Body::Delta { wanted, wants_values } => self.tell(from, &wanted, wants_values, effects),
+            Body::Digest { known, values } => self.on_digest(from, &known, values, is_release_7, effects),
+            Body::Delta { wanted, wants_values } => {
+                self.tell(from, &wanted, effects);
+                if wants_values {
+                    self.send_entries(from, false, effects);
+                }
+            }
+            Body::Summary { buckets, is_answer } => self.on_summary(from, &buckets, is_answer, effects),
+            Body::Values(values) => self.on_values(from, &values, effects),
         }
-        if is_part_of_sync && !is_echo {
-            self.track_join(now, from, fingerprint, note.as_ref(), is_sync);
+        if (is_reconnect || is_sync || values.is_some()) && !is_echo {
+            self.track_join(now, from, fingerprint, values, is_answer);
         }
     }
 
@@ -175,7 +155,6 @@ impl Gossip {
             self.poll_seeds(now, effects);
         }
         if now >= self.next_period {
-            self.purge();
             self.forget_members(now, effects);
             self.begin_period(now, effects);
         }
@@ -186,6 +165,9 @@ impl Gossip {
         next = next.min(self.next_reconnect).min(self.next_seed_poll);
         if self.must_broadcast {
             next = next.min(self.next_broadcast);
+        }
+        if self.first_unsent.is_some() {
+            next = next.min(self.next_writes);
         }
         if let Some(joining) = &self.joining {
             next = next.min(joining.next_check);

@@ -1,251 +1,185 @@
-//! The values that a node knows, and the tombstones of deleted keys (`SwimValues.tla`).
+//! The values that a node knows (`SwimValues.tla`).
 //!
-//! Tombstones can't stay for ever, but a node that was cut off may bring a deleted value back at any time. So versions grow across
-//! keys: each write takes a version above all tombstones that its node knows. A node drops its tombstones up to a version, the *floor*,
-//! and from then on takes an unknown key at or below the floor for a deleted one.
-//!
-//! That is right only if the node has all live keys up to the floor. So it raises the floor only over tombstones that it has had for many
-//! periods, or to the floor of a node with the same live values.
-//!
-//! Keeping tombstones for absent members would block new keys after every crash, because a crash looks like a
-//! partition. A key that a cut-off node has updated to a version above the floor looks like a live key that
-//! only this node knows, so it can return after its tombstone was dropped.
+//! Tombstones can't stay for ever, but a node that was cut off may bring a deleted value back at any time. And that value looks just like one
+//! that only this node has ever had. So each write has a [`Dot`], and a node remembers the dots of the writes that are *obsolete*, because they
+//! were replaced or their tombstone was dropped. Those form a few ranges of numbers for each process. A write is only ever given up on the
+//! evidence that it is obsolete, and both sets only grow, so messages may arrive in any order. This is the causal context of Almeida, Shoker and
+//! Baquero, *Delta State Replicated Data Types* (2018).
 
-use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use synod_traits::time::Instant;
 
-use super::member::mix;
-use super::past::{Dated, Moment, Past};
-use super::value::{Entry, MAX_KEYS};
+use super::ledger::Ledger;
+use super::value::{Dot, Entry, MAX_KEYS, Origin, Slice, Write};
 
-/// With more tombstones, a node drops old ones until half as many are left.
-pub(super) const TOMBSTONES: usize = 1024;
-/// For how many periods a node keeps a tombstone at least, unless it has four times too many.
-pub(super) const TOMBSTONE_PERIODS: u32 = 60;
+/// Beyond this many tombstones, the one with the lowest version is dropped.
+pub(super) const MAX_TOMBSTONES: usize = 1024;
+/// Beyond this many processes of which no write is left, the oldest is forgotten.
+const MAX_IDLE_LEDGERS: usize = 1024;
+/// Nodes compare the ledgers in this many groups, and list only those that differ.
+pub(super) const BUCKETS: usize = 16;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Store {
-    /// Invariant: no tombstone is at or below `floor`.
-    entries: BTreeMap<Bytes, Stored>,
-    tombstones: usize,
-    live_fingerprint: u64,
-    tombstones_fingerprint: u64,
-    /// The highest version of a tombstone or a floor that this node has heard of.
-    highest_deletion: u64,
-    floor: u64,
-    /// The highest floor of another node.
-    heard_floor: u64,
-    /// All tombstones that were dropped had been written by this time.
-    floor_written: Option<Moment>,
-}
-
-/// What a node keeps for a key.
-#[derive(Clone, Debug)]
-struct Stored {
-    dated: Dated,
-    /// When this node got the entry.
-    since: Instant,
-    /// The origins of the writes that this node has seen, also of those that have lost.
-    seen: u64,
-    /// Sums up the writes against which this node has defended that of another process.
-    overruled: Past,
+    /// The winning write of each key. Invariant: these are the kept writes of the ledgers.
+    writes: BTreeMap<Bytes, Write>,
+    /// The version and key of each tombstone among them.
+    tombstones: BTreeSet<(u64, Bytes)>,
+    ledgers: BTreeMap<Origin, Ledger>,
+    /// The ledgers that keep no write.
+    idle: BTreeSet<Origin>,
+    buckets: [u64; BUCKETS],
+    fingerprint: u64,
+    /// The keys that have changed since the last [`Store::take_changes`], and their values before that.
+    changed: BTreeMap<Bytes, Option<Entry>>,
 }
 
 impl Store {
-    pub(super) fn get(&self, key: &Bytes) -> Option<&Dated> {
-        self.entries.get(key).map(|it| &it.dated)
+    pub(super) fn get(&self, key: &Bytes) -> Option<&Write> {
+        self.writes.get(key)
     }
 
-    /// Live values and tombstones, sorted by key.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Dated> {
-        self.entries.values().map(|it| &it.dated)
+    pub(super) fn by_dot(&self, dot: Dot) -> Option<&Write> {
+        let (_, key) = self.ledgers.get(&dot.origin)?.kept(dot.number..=dot.number).next()?;
+        self.writes.get(key)
     }
 
-    /// The number of live values and tombstones.
-    pub(super) fn len(&self) -> usize {
-        self.entries.len()
+    /// Values and tombstones, sorted by key.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Write> {
+        self.writes.values()
     }
 
+    /// The number of values.
     pub(super) fn live(&self) -> usize {
-        self.entries.len() - self.tombstones
+        self.writes.len() - self.tombstones.len()
     }
 
-    pub(super) const fn tombstones(&self) -> usize {
-        self.tombstones
+    /// A hash of everything. It is zero if nobody has ever written.
+    pub(super) const fn fingerprint(&self) -> u64 {
+        self.fingerprint
     }
 
-    /// A hash of everything.
-    pub(super) fn fingerprint(&self) -> u64 {
-        let floor = if self.floor == 0 { 0 } else { mix(0, self.floor) };
-        self.live_fingerprint ^ self.tombstones_fingerprint ^ floor
+    pub(super) const fn buckets(&self) -> &[u64; BUCKETS] {
+        &self.buckets
     }
 
-    pub(super) const fn live_fingerprint(&self) -> u64 {
-        self.live_fingerprint
+    pub(super) fn ledger(&self, origin: Origin) -> Option<&Ledger> {
+        self.ledgers.get(&origin)
     }
 
-    pub(super) fn floor(&self) -> (u64, Moment) {
-        (self.floor, self.floor_written.unwrap_or_default())
+    /// What this node knows in the buckets that differ from those of another node.
+    pub(super) fn differences(&self, theirs: &[u64; BUCKETS]) -> Vec<Slice> {
+        let differs = |origin| self.buckets.get(bucket(origin)) != theirs.get(bucket(origin));
+        self.ledgers.iter().filter(|it| differs(*it.0)).flat_map(|it| it.1.slices(0)).collect()
     }
 
-    /// The origins of the writes of a key that this node has seen. An unknown key has none.
-    pub(super) fn seen(&self, key: &Bytes) -> u64 {
-        self.entries.get(key).map_or(0, |it| it.seen)
+    pub(super) fn knows(&self, dot: Dot) -> bool {
+        self.ledgers.get(&dot.origin).is_some_and(|it| it.knows(dot.number))
     }
 
-    /// Remembers the origins of a write of a known key, whether it wins or not.
-    pub(super) fn see(&mut self, write: &Dated) {
-        self.entries.get_mut(&write.entry.key).into_iter().for_each(|it| it.seen |= write.past.origins);
+    /// Adds a write. Of two writes of a key, the one with the lower rank becomes obsolete.
+    pub(super) fn insert(&mut self, new: Write) {
+        if self.knows(new.dot) {
+            return;
+        }
+        let key = new.entry.key.clone();
+        if self.get(&key).is_some_and(|old| (old.entry.rank(), old.dot) > (new.entry.rank(), new.dot)) {
+            return self.retire(new.dot.origin, new.dot.number, new.dot.number);
+        }
+        if let Some(old) = self.remove(&key) {
+            self.retire(old.origin, old.number, old.number);
+        }
+        self.edit(new.dot.origin, |ledger| ledger.keep(new.dot.number, key.clone()));
+        self.tombstones.extend(new.entry.is_deleted().then(|| (new.entry.version, key.clone())));
+        self.writes.insert(key, new);
+        self.enforce_limits();
     }
 
-    /// The known write, if this one is older and would replace it. A node defends a key only once against each write. Otherwise writes
-    /// that beat each other in a cycle could be repeated for ever.
-    pub(super) fn defend(&mut self, heard: &Dated) -> Option<Dated> {
-        let Stored { dated: known, overruled, .. } = self.entries.get_mut(&heard.entry.key)?;
-        let wins = heard.entry.replaces(&known.entry) && heard.entry.version < u64::MAX;
-        // The age of a tombstone that stands for a floor says too little.
-        let is_dated = known.past != Past::default();
-        let is_later = is_dated && !known.is_same_write(heard) && known.is_after(heard);
-        (wins && is_later && overruled.include(heard.past)).then(|| known.clone())
-    }
-
-    /// The version of a write that replaces this one.
-    pub(super) fn version_after(&self, version: u64) -> u64 {
-        version.max(self.highest_deletion).saturating_add(1)
-    }
-
-    pub(super) fn hear_of_floor(&mut self, floor: u64) {
-        self.heard_floor = self.heard_floor.max(floor);
-        self.hear_of_deletion(floor);
-    }
-
-    fn hear_of_deletion(&mut self, version: u64) {
-        // One absurd version must not use up those of all other keys.
-        self.highest_deletion = self.highest_deletion.max(version.min(u64::MAX / 2));
-    }
-
-    /// Whether this value counts as deleted, although there is no tombstone.
-    pub(super) fn is_purged(&self, entry: &Entry) -> bool {
-        is_covered(entry, self.floor) && !entry.is_deleted() && !self.entries.contains_key(&entry.key)
-    }
-
-    /// Whether this is a deletion of a known value by a node that hadn't heard of the floor.
-    pub(super) fn is_deletion_below_floor(&self, heard: &Dated) -> bool {
-        let Dated { entry, past, .. } = heard;
-        let is_real = entry.is_deleted() && *past != Past::default();
-        is_real
-            && is_covered(entry, self.floor)
-            && self.get(&entry.key).is_some_and(|it| entry.replaces(&it.entry))
-    }
-
-    /// Stores an entry unless a newer one is known, and returns whether anything has changed.
-    pub(super) fn merge(&mut self, now: Instant, new: Dated) -> bool {
-        let entry = &new.entry;
-        self.see(&new);
-        let seen = self.seen(&entry.key) | new.past.origins;
-        let overruled = self.entries.get(&entry.key).map_or_default(|it| it.overruled);
-        let old = self.entries.get_mut(&entry.key).map(|it| &mut it.dated);
-        if let Some(old) = old.filter(|it| !entry.replaces(&it.entry)) {
-            if old.entry == *entry {
-                old.written = old.written.min(new.written);
+    /// Gives up the writes that a slice calls obsolete.
+    pub(super) fn apply(&mut self, slice: &Slice) {
+        let mut next = Some(slice.first);
+        for kept in &slice.kept {
+            if let Some(first) = next.filter(|first| first < kept) {
+                self.retire(slice.origin, first, kept - 1);
             }
-            return false;
+            next = kept.checked_add(1);
         }
-        let had_key = self.remove(&entry.key);
-        if !entry.is_deleted() {
-            self.live_fingerprint ^= entry.fingerprint();
-        } else if entry.version > self.floor {
-            self.tombstones += 1;
-            self.tombstones_fingerprint ^= entry.fingerprint();
-            self.hear_of_deletion(entry.version);
-        } else {
-            self.floor_written = self.floor_written.max(had_key.then_some(new.written));
-            return had_key;
+        if let Some(first) = next.filter(|first| *first <= slice.last) {
+            self.retire(slice.origin, first, slice.last);
         }
-        self.entries.insert(entry.key.clone(), Stored { dated: new, since: now, seen, overruled });
-        true
     }
 
-    /// Drops the last key if there are too many, so that all nodes keep the same ones. A key at or below any node's floor stays: that
-    /// node would take it for deleted afterwards.
-    pub(super) fn drop_excess(&mut self) -> Option<Bytes> {
-        if self.live() <= MAX_KEYS {
-            return None;
-        }
-        // One absurd floor must not lift the limit.
-        let floor = if self.live() > 2 * MAX_KEYS { self.floor } else { self.floor.max(self.heard_floor) };
-        let mut entries = self.entries.values().map(|it| &it.dated.entry);
-        let key = entries.rfind(|it| !it.is_deleted() && !is_covered(it, floor))?.key.clone();
-        self.remove(&key);
-        Some(key)
+    /// The values that have changed since the last call, and a tombstone for each one that is gone.
+    pub(super) fn take_changes(&mut self) -> impl Iterator<Item = Entry> {
+        core::mem::take(&mut self.changed).into_iter().filter_map(|(key, before)| {
+            let now = self.get(&key).map_or_else(|| Entry::tombstone(key), |it| it.entry.clone());
+            before.map_or(!now.is_deleted(), |before| before != now).then_some(now)
+        })
     }
 
-    /// If there are too many tombstones, drops the lowest ones that this node has had for `retention`. Returns their keys.
-    pub(super) fn purge(&mut self, now: Instant, retention: Duration) -> Vec<Bytes> {
-        if self.tombstones <= TOMBSTONES {
-            return Vec::new();
+    fn retire(&mut self, origin: Origin, first: u64, last: u64) {
+        let kept = self.ledgers.get(&origin).into_iter().flat_map(|it| it.kept(first..=last));
+        for key in Vec::from_iter(kept.map(|(_, key)| key.clone())) {
+            self.remove(&key);
         }
-        let tombstones = self.entries.values().filter(|it| it.dated.entry.is_deleted());
-        let mut versions: Vec<_> = tombstones.map(|it| (it.dated.entry.version, it.since)).collect();
-        versions.sort_unstable();
-        let wanted = versions.iter().rev().nth(TOMBSTONES / 2).map_or(0, |it| it.0);
-        let young = versions.iter().find(|it| now.since(it.1) < retention);
-        self.raise_floor(young.map_or(wanted, |it| wanted.min(it.0.saturating_sub(1))))
+        self.edit(origin, |ledger| ledger.retire(first, last));
     }
 
-    /// Takes over the floor of a node with the same live values. Returns the keys of the dropped tombstones.
-    ///
-    /// A tombstone that is younger than that floor by more than `margin` gets a version above it. Dropping it would make the floor look
-    /// younger than keys that nobody has deleted.
-    pub(super) fn adopt_floor(
-        &mut self,
-        floor: u64,
-        written: Moment,
-        live_fingerprint: u64,
-        margin: Duration,
-    ) -> Vec<Bytes> {
-        if floor <= self.floor || live_fingerprint != self.live_fingerprint {
-            return Vec::new();
-        }
-        let is_young = |it: &&Stored| {
-            let entry = &it.dated.entry;
-            entry.is_deleted() && is_covered(entry, floor) && it.dated.written > written.plus(margin)
-        };
-        for mut young in self.entries.values().filter(is_young).cloned().collect::<Vec<_>>() {
-            young.dated.entry.version = self.version_after(floor);
-            self.merge(young.since, young.dated);
-        }
-        self.floor_written = self.floor_written.max(Some(written));
-        self.raise_floor(floor)
+    /// Removes the write of a key, without calling it obsolete.
+    fn remove(&mut self, key: &Bytes) -> Option<Dot> {
+        let old = self.writes.remove(key);
+        let shown = old.as_ref().map(|it| &it.entry).filter(|it| !it.is_deleted());
+        self.changed.entry(key.clone()).or_insert_with(|| shown.cloned());
+        let Write { dot, entry } = old?;
+        self.tombstones.remove(&(entry.version, entry.key));
+        self.edit(dot.origin, |ledger| ledger.forget(dot.number));
+        Some(dot)
     }
 
-    fn raise_floor(&mut self, floor: u64) -> Vec<Bytes> {
-        self.floor = self.floor.max(floor);
-        let dropped = || self.iter().filter(|it| it.entry.is_deleted() && it.entry.version <= floor);
-        let keys: Vec<Bytes> = dropped().map(|it| it.entry.key.clone()).collect();
-        self.floor_written = self.floor_written.max(dropped().map(|it| it.written).max());
-        for key in &keys {
-            self.remove(key);
+    /// All nodes drop the same, so they agree again once they have heard of the same writes.
+    fn enforce_limits(&mut self) {
+        if self.tombstones.len() > MAX_TOMBSTONES
+            && let Some((_, key)) = self.tombstones.first().cloned()
+            && let Some(dot) = self.remove(&key)
+        {
+            self.retire(dot.origin, dot.number, dot.number);
         }
-        keys
+        // A deletion that makes room may be on its way, so the evicted write stays valid for others.
+        if self.live() > 4 * MAX_KEYS
+            && let Some(key) =
+                self.writes.values().rfind(|it| !it.entry.is_deleted()).map(|it| it.entry.key.clone())
+        {
+            self.remove(&key);
+        }
     }
 
-    fn remove(&mut self, key: &Bytes) -> bool {
-        let Some(Stored { dated: Dated { entry, .. }, .. }) = self.entries.remove(key) else { return false };
-        if entry.is_deleted() {
-            self.tombstones -= 1;
-            self.tombstones_fingerprint ^= entry.fingerprint();
-        } else {
-            self.live_fingerprint ^= entry.fingerprint();
+    /// Call this after each step, because a ledger may keep no write for a moment within one.
+    pub(super) fn forget_old_processes(&mut self) {
+        while self.idle.len() > MAX_IDLE_LEDGERS
+            && let Some(oldest) = self.idle.first().copied()
+        {
+            self.edit(oldest, |ledger| *ledger = Ledger::new(oldest));
         }
-        true
+    }
+
+    /// Changes a ledger, and updates what depends on it. A ledger that knows nothing is removed.
+    fn edit(&mut self, origin: Origin, change: impl FnOnce(&mut Ledger)) {
+        let ledger = self.ledgers.entry(origin).or_insert(Ledger::new(origin));
+        let before = ledger.fingerprint();
+        change(ledger);
+        let (after, keeps_any) = (ledger.fingerprint(), ledger.keeps_any());
+        self.fingerprint ^= before ^ after;
+        self.buckets.get_mut(bucket(origin)).into_iter().for_each(|it| *it ^= before ^ after);
+        self.idle.remove(&origin);
+        if after == 0 && !keeps_any {
+            self.ledgers.remove(&origin);
+        } else if !keeps_any {
+            self.idle.insert(origin);
+        }
     }
 }
 
-/// Whether an entry is at or below a floor. Zero means that there is no floor.
-const fn is_covered(entry: &Entry, floor: u64) -> bool {
-    floor > 0 && entry.version <= floor
+fn bucket(origin: Origin) -> usize {
+    usize::from(origin.hash.to_le_bytes()[0]) % BUCKETS
 }

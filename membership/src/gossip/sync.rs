@@ -11,25 +11,18 @@
 //!   8 8 9        from 8 on
 //!   1 2 3        all ids: the whole digest
 //! ```
-//!
-//! That release takes each page for a whole digest. It then sends more than necessary, but nothing wrong.
 
 use core::ops::RangeInclusive;
 use std::collections::BTreeMap;
 
 use synod_traits::ids::NodeId;
-use synod_traits::time::Instant;
 
 use super::member::Rank;
-use super::message::{Body, LINE_BYTES, Packet};
-use super::note::Note;
-use super::past::{Dated, Moment};
+use super::message::{Body, LINE_BYTES, Packet, Values};
 use super::state::{Gossip, Out};
 
 /// The most that fits into a datagram over IPv4. It also keeps the number of news in a message within 16 bits.
 const LARGEST_MESSAGE: usize = 65_507;
-/// For how many periods after a write other members may still lack it.
-const RECENT_PERIODS: u32 = 5;
 
 impl Gossip {
     pub(super) fn send_digest(&mut self, to: NodeId, effects: &mut Out) {
@@ -54,6 +47,7 @@ impl Gossip {
         from: NodeId,
         known: &[(NodeId, Rank)],
         values: u64,
+        is_release_7: bool,
         effects: &mut Out,
     ) {
         let covered = covered(known);
@@ -68,63 +62,32 @@ impl Gossip {
         });
         let wanted: Vec<NodeId> = wanted.map(|(id, _)| *id).collect();
         let newer: Vec<NodeId> = newer.map(|it| it.id).collect();
+        let mut delta = self.delta();
+        delta.ask(&wanted);
+        self.send_delta(from, delta, &newer, effects);
         // Only the first page is answered with the values.
-        let values_differ = values != self.values.fingerprint() && covered.start().get() == 0;
-        let mut delta = self.delta();
-        delta.ask(&wanted, values_differ);
-        self.send_delta(from, delta, &newer, values_differ, effects);
+        if covered.start().get() != 0 {
+            return;
+        }
+        match (values == self.values.fingerprint(), is_release_7) {
+            (true, true) => {}
+            (false, true) => self.send_entries(from, true, effects),
+            // This tells a newcomer that it lacks nothing.
+            (true, false) => {
+                self.send_values(from, vec![Values { fingerprint: values, ..Values::default() }], effects);
+            }
+            (false, false) => self.send_summary(from, false, effects),
+        }
     }
 
-    /// Sends everything about these members, and perhaps all values.
-    pub(super) fn tell(&mut self, to: NodeId, ids: &[NodeId], with_values: bool, effects: &mut Out) {
-        self.send_delta(to, self.delta(), ids, with_values, effects);
+    /// Sends everything about these members.
+    pub(super) fn tell(&self, to: NodeId, ids: &[NodeId], effects: &mut Out) {
+        self.send_delta(to, self.delta(), ids, effects);
     }
 
-    /// Sends the writes of this process, unless others have replaced them, and recent ones that it is still gossiping. Deletions go first,
-    /// because they make room.
-    pub(super) fn hand_over_values(&self, to: NodeId, effects: &mut Out) {
-        let is_own =
-            |it: &Dated| self.writes.latest.get(&it.entry.key).is_some_and(|own| it.is_same_write(own));
-        // A newcomer also gossips old values, which all others have. Sending those would crowd out goodbyes.
-        let now = Moment::before(self.age_clock(), 0);
-        let is_recent = |it: &Dated| it.written.plus(self.options.period * RECENT_PERIODS) > now;
-        let is_needed = |it: &&Dated| is_own(it) || is_recent(it) && self.value_news.contains(&it.entry.key);
-        let mut written: Vec<&Dated> = self.values.iter().filter(is_needed).collect();
-        written.sort_by_key(|it| !it.entry.is_deleted());
-        self.send_values(to, written.into_iter(), effects);
-    }
-
-    pub(super) fn send_values<'a>(
-        &self,
-        to: NodeId,
-        values: impl Iterator<Item = &'a Dated>,
-        effects: &mut Out,
-    ) {
-        let mut delta = self.delta();
-        values.for_each(|value| delta.add_value(value, self.age_clock()));
-        delta.send(to, effects);
-    }
-
-    fn send_delta(
-        &mut self,
-        to: NodeId,
-        mut delta: Delta,
-        ids: &[NodeId],
-        with_values: bool,
-        effects: &mut Out,
-    ) {
+    fn send_delta(&self, to: NodeId, mut delta: Delta, ids: &[NodeId], effects: &mut Out) {
         for rumor in ids.iter().filter_map(|id| self.rumor(*id)) {
             delta.with_room(rumor.encoded_len()).members.push(rumor);
-        }
-        if with_values && self.values.len() > 0 {
-            // Start at a random key. A full buffer drops the end of a burst, which must not hold the same values each time.
-            let first = usize::try_from(self.rng.below(self.values.len() as u64)).unwrap_or(0);
-            let (tombstones, live): (Vec<_>, _) = self.values.iter().partition(|it| it.entry.is_deleted());
-            for values in [live, tombstones] {
-                for value in values.iter().cycle().skip(first).take(values.len()) {
-                    delta.add_value(value, self.age_clock());
-                }
-            }
         }
         delta.send(to, effects);
     }
@@ -138,8 +101,7 @@ impl Gossip {
     /// The bytes that are left for news in a message with this body.
     pub(super) fn room(&self, body: &Body) -> usize {
         let most = self.options.message_bytes.min(LARGEST_MESSAGE);
-        let note = if body.has_note() { Note::BYTES } else { 0 };
-        most.saturating_sub(Packet::HEAD_BYTES + body.encoded_len() + note)
+        most.saturating_sub(Packet::HEAD_BYTES + body.encoded_len())
     }
 }
 
@@ -168,21 +130,12 @@ struct Delta {
 }
 
 impl Delta {
-    fn ask(&mut self, ids: &[NodeId], for_values: bool) {
-        self.last.body = Body::Delta { wanted: Vec::new(), wants_values: for_values };
+    fn ask(&mut self, ids: &[NodeId]) {
         for id in ids {
             if let Body::Delta { wanted, .. } = &mut self.with_room(size_of::<u64>()).body {
                 wanted.push(*id);
             }
         }
-    }
-
-    fn add_value(&mut self, value: &Dated, now: Instant) {
-        if !self.last.takes_value() {
-            self.left = 0;
-        }
-        let packet = self.with_room(value.entry.encoded_len() + Note::AGE_BYTES);
-        packet.add_value(value, now);
     }
 
     fn send(self, to: NodeId, effects: &mut Out) {

@@ -6,15 +6,13 @@ use synod_traits::ids::NodeId;
 
 use super::member::{Member, State};
 use super::message::{Body, Packet, Rumor};
-use super::note::Note;
 use super::state::{Gossip, Out};
 use super::table::Table;
-use super::value::MAX_KEYS;
 use crate::detector::Accusations;
 
 impl Gossip {
     pub(super) fn has_news(&self) -> bool {
-        self.own_news > 0 || !self.news.is_empty() || !self.value_news.is_empty()
+        self.own_news > 0 || !self.news.is_empty()
     }
 
     /// Sends a message with as many news as fit.
@@ -48,18 +46,7 @@ impl Gossip {
     /// A message without news.
     pub(super) fn packet(&self, body: Body) -> Packet {
         let (cluster, fingerprint) = (self.options.cluster, self.fingerprint());
-        let note = body.has_note().then(|| self.note());
-        Packet { cluster, fingerprint, body, members: Vec::new(), values: Vec::new(), note }
-    }
-
-    fn note(&self) -> Note {
-        let (floor, written) = self.values.floor();
-        Note {
-            floor,
-            floor_age_ns: written.age_ns(self.age_clock()),
-            live_fingerprint: self.values.live_fingerprint(),
-            ages: Vec::new(),
-        }
+        Packet { cluster, fingerprint, body, members: Vec::new(), entries: Vec::new() }
     }
 
     fn add_news(&mut self, to: NodeId, packet: &mut Packet) {
@@ -85,29 +72,6 @@ impl Gossip {
             self.news
                 .send(most, |id| is_told && *id == to || rumor(table, suspicions, *id).is_none_or(&mut add));
         }
-        self.add_values(packet, room, most);
-    }
-
-    fn add_values(&mut self, packet: &mut Packet, mut room: usize, most: u32) {
-        // With so many keys, the others must know which release this node runs, even while nobody writes.
-        if self.value_news.is_empty() && self.values.len() < MAX_KEYS {
-            return;
-        }
-        if packet.note.is_none() {
-            let Some(rest) = room.checked_sub(Note::BYTES) else { return };
-            (room, packet.note) = (rest, Some(self.note()));
-        }
-        let (values, now) = (&self.values, self.age_clock());
-        self.value_news.send(most, |key| {
-            let Some(value) = values.get(key) else { return true };
-            let bytes = value.entry.encoded_len() + Note::AGE_BYTES;
-            let fits = bytes <= room && packet.takes_value();
-            if fits {
-                room -= bytes;
-                packet.add_value(value, now);
-            }
-            fits
-        });
     }
 
     /// What this node says about a member.

@@ -10,24 +10,56 @@ use super::member::{mix, short_bytes};
 pub const MAX_KEY: usize = 64;
 /// The longest value, in bytes.
 pub const MAX_VALUE: usize = 512;
-/// The most keys, not counting deleted ones. If several nodes add the last ones at the same time, those that sort last are evicted.
+/// The most keys, not counting deleted ones. Members that add keys concurrently can exceed that. Beyond four times as many, the keys that
+/// sort last are evicted.
 pub const MAX_KEYS: usize = 256;
 
-/// The writer of a tombstone. It wins against every value of the same version, and earlier releases pass it on like any other id.
+/// The writer of a tombstone. It wins against every value of the same version.
 const NOBODY: NodeId = NodeId::new(u64::MAX);
 
-/// A key and its value. If two nodes set it at the same time, one of the two values wins everywhere. To keep both, let each node
-/// use a key of its own, and [delete](super::Gossip::delete) the keys of nodes that are gone.
+/// A key and its value. If two nodes set it at the same time, one of the two values wins everywhere.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     /// The key.
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
-    /// Grows whenever the value is set.
+    /// Grows whenever the value is set. It is the writer's wall clock in microseconds, unless the previous version was as high.
     pub version: u64,
     /// Who set it.
     pub set_by: NodeId,
+}
+
+/// Names a process that has written values. Older processes sort first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Origin {
+    pub(super) started_ms: u64,
+    /// Tells apart the processes that start together.
+    pub(super) hash: u64,
+}
+
+/// Names a write: its process, and its number among the writes of that process.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Dot {
+    pub(super) origin: Origin,
+    pub(super) number: u64,
+}
+
+/// A value or a tombstone. It never changes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Write {
+    pub(super) dot: Dot,
+    pub(super) entry: Entry,
+}
+
+/// Says that the writes of a process with the numbers from `first` through `last` are obsolete, except for those that the sender still has.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Slice {
+    pub(super) origin: Origin,
+    pub(super) first: u64,
+    pub(super) last: u64,
+    /// Invariant: ascending, and within the slice.
+    pub(super) kept: Vec<u64>,
 }
 
 impl Entry {
@@ -41,15 +73,9 @@ impl Entry {
         Self { key, value: Bytes::new(), version: 0, set_by: NOBODY }
     }
 
-    /// Whether this value replaces another one of the same key.
-    pub(super) fn replaces(&self, other: &Self) -> bool {
-        (self.version, self.set_by, &self.value) > (other.version, other.set_by, &other.value)
-    }
-
-    /// A hash of the whole entry, including its version and its writer.
-    pub(super) fn fingerprint(&self) -> u64 {
-        let text = self.key.iter().chain(&self.value).fold(0, |hash, byte| mix(hash, u64::from(*byte)));
-        mix(mix(text, self.version), self.set_by.get())
+    /// Of the entries of a key, the one with the highest rank wins.
+    pub(super) fn rank(&self) -> (u64, NodeId, &[u8]) {
+        (self.version, self.set_by, &self.value)
     }
 
     pub(super) fn encoded_len(&self) -> usize {
@@ -69,5 +95,64 @@ impl Entry {
         let key = short_bytes(from, "key", MAX_KEY)?;
         let value = short_bytes(from, "value", MAX_VALUE)?;
         Ok(Self { key, value, version: from.u64()?, set_by: from.node()? })
+    }
+}
+
+impl Dot {
+    pub(super) const BYTES: usize = 24;
+
+    pub(super) fn hash(self) -> u64 {
+        mix(mix(self.origin.hash, self.origin.started_ms), self.number)
+    }
+
+    pub(super) fn encode(&self, out: &mut Writer) {
+        [self.origin.started_ms, self.origin.hash, self.number].into_iter().for_each(|it| out.u64(it));
+    }
+
+    pub(super) fn decode(from: &mut Reader) -> Result<Self, WireError> {
+        Ok(Self { origin: Origin { started_ms: from.u64()?, hash: from.u64()? }, number: from.u64()? })
+    }
+}
+
+impl Write {
+    pub(super) fn encoded_len(&self) -> usize {
+        Dot::BYTES + self.entry.encoded_len()
+    }
+
+    pub(super) fn encode(&self, out: &mut Writer) {
+        self.dot.encode(out);
+        self.entry.encode(out);
+    }
+
+    pub(super) fn decode(from: &mut Reader) -> Result<Self, WireError> {
+        Ok(Self { dot: Dot::decode(from)?, entry: Entry::decode(from)? })
+    }
+}
+
+impl Slice {
+    /// The most writes that one slice lists, so that it fits into a message.
+    pub(super) const MAX_KEPT: usize = 128;
+
+    pub(super) fn encoded_len(&self) -> usize {
+        Dot::BYTES + 8 + 1 + 8 * self.kept.len()
+    }
+
+    pub(super) fn encode(&self, out: &mut Writer) {
+        Dot { origin: self.origin, number: self.first }.encode(out);
+        out.u64(self.last);
+        out.u8(u8::try_from(self.kept.len()).unwrap_or(u8::MAX));
+        self.kept.iter().for_each(|number| out.u64(*number));
+    }
+
+    pub(super) fn decode(from: &mut Reader) -> Result<Self, WireError> {
+        let (Dot { origin, number: first }, last) = (Dot::decode(from)?, from.u64()?);
+        let kept = (0..from.u8()?).map(|_| from.u64()).collect::<Result<Vec<_>, _>>()?;
+        let is_ordered =
+            kept.is_sorted_by(|a, b| a < b) && [&[first], &kept[..], &[last]].concat().is_sorted();
+        if is_ordered {
+            Ok(Self { origin, first, last, kept })
+        } else {
+            Err(WireError::Undefined { field: "slice", value: first })
+        }
     }
 }

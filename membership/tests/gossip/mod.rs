@@ -71,7 +71,6 @@ fn f15_a_node_that_hears_nobody_does_not_come_and_go() {
     }
 }
 
-/// They have no note, so their values have no age, and are ignored.
 #[test]
 fn recorded_messages_keep_their_encoding_and_meaning() {
     let mut group = Group::new(0);
@@ -99,5 +98,5 @@ fn recorded_messages_keep_their_encoding_and_meaning() {
     let expected =
         expected.map(|(address, metadata, state)| (address.to_owned(), metadata.as_bytes(), state));
     assert_eq!(members.collect::<Vec<_>>(), expected);
-    assert_eq!(node.values().count(), 0);
+    assert_eq!(node.values().count(), 1);
 }

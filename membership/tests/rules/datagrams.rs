@@ -2,13 +2,20 @@
 
 use core::time::Duration;
 
-use synod_membership::gossip::{Command, MAX_KEY, MAX_KEYS, MAX_VALUE, State};
+use synod_membership::gossip::{Command, MAX_KEY, MAX_KEYS, MAX_VALUE, Packet, State};
+use synod_transport::ids::NodeId;
+use synod_transport::machine::{Effects, Input, Machine as _, Message as _};
 use synod_transport::rng::Rng;
+use synod_transport::time::Instant;
+use synod_transport::wire::Reader;
 
-use super::group::{Group, Said};
+use super::group::{Group, Said, encoded};
 use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 4] = [
+pub(super) const RULES: [Rule; 7] = [
+    ("a change costs each member little more than its value", costs_of_a_change),
+    ("a lost change is repaired without the other values", costs_of_a_repair),
+    ("values pass to and from a member of release 7", release_7),
     ("a newcomer gets many values in datagrams", many_values),
     ("a newcomer gets all values although the end of each burst is lost", short_bursts),
     ("nodes compare many members in datagrams", many_members),
@@ -96,4 +103,78 @@ fn pages() -> Result<(), String> {
     let group = meet(100..700, 100..700);
     // Eleven pages, and at most one answer and its answer for each.
     require(group.sent <= 33, || format!("{} messages between nodes that know nearly the same", group.sent))
+}
+
+/// The bytes of ten periods in which this happens.
+fn bytes_of(group: &mut Group, act: impl FnOnce(&mut Group)) -> usize {
+    (group.datagram_bytes, group.sent_bytes) = (Some(1350), 0);
+    act(group);
+    group.run(10);
+    group.sent_bytes
+}
+
+/// With 40 members, most get the change through another one.
+fn costs_of_a_change() -> Result<(), String> {
+    for size in [3_u8, 40] {
+        let mut group = Group::new(size.into());
+        let quiet = bytes_of(&mut group, |_| {});
+        let mut informed = 0;
+        let busy = bytes_of(&mut group, |group| {
+            group.command(1, Command::Set { key: "key".into(), value: vec![7; 100].into() });
+            group.run_for(Duration::from_millis(5));
+            informed = (1..=size).filter(|id| group.node((*id).into()).values().count() == 1).count();
+        });
+        let each = busy.saturating_sub(quiet) / usize::from(size - 1);
+        require(informed == usize::from(size) && each <= 300, || {
+            format!("{informed} of {size}, with {each} bytes each")
+        })?;
+    }
+    Ok(())
+}
+
+fn costs_of_a_repair() -> Result<(), String> {
+    let mut group = with_values(100, 3, 500);
+    let bytes = bytes_of(&mut group, |group| {
+        group.cut(1, 2);
+        group.command(1, Command::Set { key: "007".into(), value: "new".into() });
+        group.heal();
+    });
+    group.know_the_same()?;
+    require(bytes < 10_000, || format!("{bytes} bytes"))
+}
+
+/// A message of release 7 with this body and one entry of member 2. Its note is left empty.
+fn of_release_7(
+    body: &[u8],
+    key: &str,
+    value: &str,
+    version: u64,
+    set_by: u64,
+) -> Input<'static, Packet, Command> {
+    let text = |it: &str| [&[u8::try_from(it.len()).expect("short"), 0], it.as_bytes()].concat();
+    let note = [&[1, 0][..], &[0xff; 8], &[0; 12], &[3, 4], &[0; 8]].concat();
+    let entry =
+        [vec![1, 0], text(key), text(value), version.to_le_bytes().into(), set_by.to_le_bytes().into()]
+            .concat();
+    let bytes = [&7_u128.to_le_bytes()[..], &[0; 8], body, &note, &entry].concat();
+    Input::message(NodeId::new(2), Packet::decode(&mut Reader::new(bytes.into())).expect("valid"))
+}
+
+fn release_7() -> Result<(), String> {
+    let (news, digest) = ([6], [&[4][..], &[1; 8], &[0; 4]].concat());
+    let mut group = Group::new(1);
+    group.command(1, Command::Set { key: "ours".into(), value: "from the new release".into() });
+    for (value, version) in [("new", 2), ("outdated", 1)] {
+        group.step(1, of_release_7(&news, "theirs", value, version, 2));
+    }
+    let values = Vec::from_iter(group.node(1).values().map(|it| it.value.clone()));
+    require(values == ["from the new release", "new"], || format!("{values:?}"))?;
+
+    let (mut node, mut effects) = (group.node(1).clone(), Effects::default());
+    let deletes = of_release_7(&digest, "theirs", "", 3, u64::MAX);
+    node.step(Instant::from_millis(20_001), deletes, &mut effects).expect("no broken invariant");
+    let mut answers =
+        effects.send.iter().filter(|it| it.message.name() == "Delta").map(|it| encoded(&it.message));
+    let has_ours = answers.any(|it| it.windows(20).any(|it| it == b"from the new release"));
+    require(has_ours && node.values().count() == 1, || format!("{:?}", effects.send))
 }

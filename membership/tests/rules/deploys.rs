@@ -84,6 +84,8 @@ fn a_lost_goodbye() -> Result<(), String> {
 fn values_outlive_departures() -> Result<(), String> {
     for (run, gap_ms) in (0..).zip([0, 0, 0, 3, 3, 3]) {
         let mut fleet = Fleet::new(20, run);
+        // So the last member misses the broadcast.
+        fleet.group.cut(1, 20);
         for key in 0..10 {
             fleet.group.command(1, Command::Set { key: vec![key].into(), value: vec![0; 512].into() });
         }
@@ -172,7 +174,8 @@ fn a_short_stay() -> Result<(), String> {
     fleet.group.sent = 0;
     fleet.end(id, State::Left);
     let sent = fleet.group.sent;
-    require(sent == 2, || format!("{sent} messages say goodbye to two members"))
+    // Each gets a goodbye and a summary.
+    require(sent == 4, || format!("{sent} messages say goodbye to two members"))
 }
 
 /// Each step starts some instances, and stops as many old ones as soon as the new ones have joined. The seed is replaced last.

@@ -26,13 +26,15 @@ pub(crate) struct Said {
 pub(crate) struct Group {
     nodes: BTreeMap<u64, Gossip>,
     wake_at: BTreeMap<u64, Instant>,
-    /// How far the clock of a node is behind, for example because its host was suspended.
-    pub(crate) slept: BTreeMap<u64, Duration>,
-    /// Whether nodes don't learn that they were suspended, as in a paused virtual machine.
-    pub(crate) hides_suspensions: bool,
+    /// How far the monotonic clock of a node is behind, because its host was suspended.
+    slept: BTreeMap<u64, Duration>,
+    /// How far the wall clock of a node is behind.
+    pub(crate) behind: BTreeMap<u64, Duration>,
     time: Timeline<(u64, Input<'static, Packet, Command>)>,
     /// How many messages were sent.
     pub(crate) sent: u64,
+    /// Their bytes, if `datagram_bytes` is set.
+    pub(crate) sent_bytes: usize,
     /// Links that lose everything, in one direction.
     cut: BTreeSet<(u64, u64)>,
     /// The node that has taken over the address of a crashed one, and how much later the messages for the old id reach it.
@@ -66,8 +68,9 @@ impl Group {
     /// Starts a node that joins through nodes 1 and 2.
     pub(crate) fn start(&mut self, id: u64, incarnation: u64, change: impl FnOnce(&mut Options)) {
         let port = u16::try_from(id).unwrap_or(u16::MAX);
-        let incarnation = Incarnation::new(incarnation);
-        let mut options = Options::new(NodeId::new(id), incarnation, ([10, 0, 0, 1], port).into());
+        let mut options = Options::new(NodeId::new(id), self.wall_clock(id), ([10, 0, 0, 1], port).into());
+        (options.incarnation, options.seed) =
+            (Incarnation::new(incarnation), id ^ incarnation.rotate_left(32));
         options.seeds = [1, 2].into_iter().filter(|seed| *seed != id).map(NodeId::new).collect();
         options.cluster = ClusterId(7);
         change(&mut options);
@@ -107,13 +110,10 @@ impl Group {
 
     /// Suspends the host of a node for a while. Its clock stands still, and messages for it get lost.
     pub(crate) fn suspend<T>(&mut self, id: u64, meanwhile: impl FnOnce(&mut Self) -> T) -> T {
-        let (mut node, since) = (self.nodes.remove_entry(&id), self.time.now);
+        let (node, since) = (self.nodes.remove_entry(&id), self.time.now);
         self.wake_at.remove(&id);
         let outcome = meanwhile(self);
         *self.slept.entry(id).or_default() += self.time.now.since(since);
-        if let Some((_, node)) = node.as_mut().filter(|_| !self.hides_suspensions) {
-            node.set_suspended(self.lag(id));
-        }
         self.nodes.extend(node);
         self.step(id, Input::Wake);
         outcome
@@ -121,6 +121,11 @@ impl Group {
 
     fn lag(&self, id: u64) -> Duration {
         self.slept.get(&id).copied().unwrap_or_default()
+    }
+
+    fn wall_clock(&self, id: u64) -> Duration {
+        self.time.now.since(Instant::ZERO) + Duration::from_secs(1_700_000_000)
+            - self.behind.get(&id).copied().unwrap_or_default()
     }
 
     fn clock(&self, id: u64) -> Instant {
@@ -148,10 +153,7 @@ impl Group {
 
     /// Deletes a key, and returns the answer.
     pub(crate) fn delete(&mut self, id: u64, key: &str) -> Option<News> {
-        let (now, mut effects) = (self.clock(id), Effects::default());
-        let node = self.nodes.get_mut(&id)?;
-        node.delete(now, Tag::new(1), key.to_owned().into(), &mut effects).expect("no broken invariant");
-        self.carry_out(id, effects)
+        self.command(id, Command::Delete(key.to_owned().into()))
     }
 
     /// Whether a node refuses a command at once.
@@ -220,8 +222,9 @@ impl Group {
 
     /// Gives a node an input, and returns its answer to a command.
     pub(crate) fn step(&mut self, id: u64, input: Input<'_, Packet, Command>) -> Option<News> {
-        let (now, mut effects) = (self.clock(id), Effects::default());
+        let (now, wall_clock, mut effects) = (self.clock(id), self.wall_clock(id), Effects::default());
         let node = self.nodes.get_mut(&id)?;
+        node.set_wall_clock(now, wall_clock);
         node.step(now, input, &mut effects).expect("no broken invariant");
         self.carry_out(id, effects)
     }
@@ -231,7 +234,9 @@ impl Group {
         for message in effects.send.into_iter().take(self.burst) {
             let to = message.to.get();
             let (to, detour) = self.heirs.get(&to).copied().unwrap_or((to, Duration::ZERO));
-            if self.datagram_bytes.is_some_and(|most| encoded(&message.message).len() > most) {
+            let bytes = self.datagram_bytes.map(|_| encoded(&message.message).len());
+            self.sent_bytes += bytes.unwrap_or(0);
+            if bytes > self.datagram_bytes {
                 self.oversized += 1;
             } else if !self.cut.contains(&(id, to)) {
                 for delay in self.delays() {

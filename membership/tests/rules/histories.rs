@@ -1,13 +1,13 @@
-//! Random histories of writes. After healing, all members agree, and each key has its last write unless a stated limit applies.
+//! Random histories of writes. After healing, all members agree, and each key has its last write.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use synod_membership::gossip::{Command, MAX_KEYS, News, State};
 use synod_transport::ids::NodeId;
 use synod_transport::rng::Rng;
 
-use super::deletion::{add, done, raise_floor};
+use super::deletion::{add, churn, done};
 use super::group::{Group, Said};
 use super::require;
 
@@ -18,21 +18,11 @@ const KEYS: [&str; 5] = ["a", "b", "c", "y", "z"];
 const IDS: u64 = 8;
 
 pub(super) fn check() -> Result<(), String> {
-    let mut judged = 0;
-    for seed in 0..SEEDS {
+    (0..SEEDS).try_for_each(|seed| {
         let mut history = History::new(seed)?;
         (0..STEPS).for_each(|_| history.step());
-        judged += history
-            .judge()
-            .map_err(|error| format!("seed {seed}: {error} after {}", history.log.join("; ")))?;
-    }
-    require(judged >= SEEDS, || format!("limits excuse all but {judged} keys"))
-}
-
-struct Write {
-    value: Option<Bytes>,
-    /// False if a write of this key may have been concurrent with an update. Versions order those.
-    must_win: bool,
+        history.judge().map_err(|error| format!("seed {seed}: {error} after {}", history.log.join("; ")))
+    })
 }
 
 struct History {
@@ -40,36 +30,31 @@ struct History {
     rng: Rng,
     /// The side of the partition that each running member is on.
     sides: BTreeMap<u64, u64>,
-    /// The keys that each member may have heard of.
-    heard: BTreeMap<u64, BTreeSet<&'static str>>,
-    last: BTreeMap<&'static str, Write>,
+    /// The last value of each key, or `None` after a deletion.
+    last: BTreeMap<&'static str, Option<Bytes>>,
     next_id: u64,
-    /// Whether the group has room for only some of the keys.
-    is_full: bool,
     log: Vec<String>,
 }
 
 impl History {
-    /// Every tenth group has a floor, and some of those are nearly full.
+    /// Every tenth group has dropped tombstones, and some of those are nearly full.
     fn new(seed: u64) -> Result<Self, String> {
         let mut history = Self {
             group: Group::new(2),
             rng: Rng::new(seed),
             sides: [(1, 0), (2, 0)].into(),
-            heard: BTreeMap::new(),
             last: BTreeMap::new(),
             next_id: 3,
-            is_full: seed.is_multiple_of(40),
             log: Vec::new(),
         };
         history.write(1, "z", false);
-        if history.is_full {
+        if seed.is_multiple_of(40) {
             (3..MAX_KEYS).try_for_each(|key| done(add(&mut history.group, 1, &format!("m{key}"))))?;
         }
         if seed.is_multiple_of(10) {
-            raise_floor(&mut history.group)?;
+            churn(&mut history.group, 0..1030)?;
         }
-        history.pass_time();
+        history.group.run(2);
         Ok(history)
     }
 
@@ -83,8 +68,6 @@ impl History {
                 self.next_id += 1;
                 self.place(id, side);
                 self.group.start(id, 10, |options| options.seeds = (1..=IDS).map(NodeId::new).collect());
-                // Its first write is an update if its side knows the key.
-                self.spread_heard();
                 self.write(id, key, deletes);
             }
             3 | 4 => self.place(id, side),
@@ -95,25 +78,11 @@ impl History {
             6 | 7 => self.leave(id),
             _ => self.write(id, key, deletes),
         }
-        self.pass_time();
+        self.group.run(2);
     }
 
     fn choose<T: Copy>(&mut self, all: &[T]) -> T {
         all[usize::try_from(self.rng.below(all.len() as u64)).expect("few")]
-    }
-
-    /// Keeps writes further apart than the error of their ages.
-    fn pass_time(&mut self) {
-        self.group.run(2);
-        self.spread_heard();
-    }
-
-    fn spread_heard(&mut self) {
-        let before = self.heard.clone();
-        for (id, side) in &self.sides {
-            let near = before.iter().filter(|it| self.sides.get(it.0) == Some(side));
-            self.heard.entry(*id).or_default().extend(near.flat_map(|it| it.1));
-        }
     }
 
     fn place(&mut self, id: u64, side: u64) {
@@ -130,7 +99,6 @@ impl History {
     }
 
     fn write(&mut self, id: u64, key: &'static str, deletes: bool) {
-        let shown = self.value(id, key);
         let value = (!deletes).then(|| Bytes::from(self.log.len().to_string()));
         let answer = match value.clone() {
             Some(value) => self.group.command(id, Command::Set { key: key.into(), value }),
@@ -138,10 +106,7 @@ impl History {
         };
         self.log.push(format!("{id} writes {key} = {value:?}"));
         if answer == Some(News::Done) {
-            let creates = self.heard.entry(id).or_default().insert(key);
-            let is_informed =
-                self.last.get(key).is_some_and(|it| it.must_win && shown.is_some() && it.value == shown);
-            self.last.insert(key, Write { value, must_win: creates || is_informed });
+            self.last.insert(key, value);
         }
     }
 
@@ -155,7 +120,7 @@ impl History {
         self.log.push(format!("{id} leaves"));
         self.group.run(30);
         if self.group.node(id).values().eq(self.group.node(heir).values()) {
-            self.pass_time();
+            self.group.run(2);
             self.group.command(id, Command::Leave);
             self.group.run(2);
             self.group.crash(id);
@@ -163,8 +128,8 @@ impl History {
         }
     }
 
-    /// Heals the network, and returns how many keys had to have their last write.
-    fn judge(&mut self) -> Result<u64, String> {
+    /// Heals the network, and checks that each key has its last write.
+    fn judge(&mut self) -> Result<(), String> {
         self.group.heal();
         // A group that misses nobody asks its seeds only once a minute, so introduce the members.
         let alive = |id: &u64| Said { about: *id, incarnation: 10, change: 0, state: State::Alive };
@@ -173,12 +138,9 @@ impl History {
         self.group.run(100);
         self.group.know_the_same().map_err(|error| error.chars().take(600).collect::<String>())?;
         let id = self.sides.keys().next().copied().ok_or("no member is left")?;
-        let mut judged = 0;
-        for (key, write) in self.last.iter().filter(|it| it.1.must_win && !self.is_full) {
+        self.last.iter().try_for_each(|(key, last)| {
             let value = self.value(id, key);
-            require(value == write.value, || format!("{key} is {value:?}, not {:?}", write.value))?;
-            judged += 1;
-        }
-        Ok(judged)
+            require(value == *last, || format!("{key} is {value:?}, not {last:?}"))
+        })
     }
 }

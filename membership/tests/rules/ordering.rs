@@ -9,21 +9,13 @@ use super::group::Group;
 use super::restarts::{know, set};
 use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 11] = [
+pub(super) const RULES: [Rule; 6] = [
     ("a write wins although its node has synced only with another newcomer", two_newcomers),
     ("after a partition, the later write wins", a_partition),
     ("a write beats one that it has seen, whatever the clocks say", a_suspended_writer),
-    ("the later write wins after a partition that lasts a hundred times their distance", a_long_partition),
-    ("versions order the updates of a key in a partition, and ages break a tie", updates_in_a_partition),
-    ("a repeated write doesn't overtake one that has seen it", a_repeated_write),
-    ("a held write loses against a later one", a_held_write),
-    (
-        "a held write loses against a later one although it meets an older one first",
-        a_held_write_and_a_stale_member,
-    ),
-    ("a held write beats one that only the network's delay makes look later", a_held_write_and_a_delay),
+    ("a newcomer's write loses against a later one", a_cut_off_newcomer),
     ("the later write wins although its writer has left", a_writer_that_has_left),
-    ("three writes that beat each other in a cycle settle", a_cycle),
+    ("of three concurrent writes, the last one wins", three_sides),
 ];
 
 fn two_newcomers() -> Result<(), String> {
@@ -37,8 +29,6 @@ fn two_newcomers() -> Result<(), String> {
         group.crash(8);
         group.divide(&[old], &[2, 3]);
         for id in [2, 3] {
-            // By this clock, the old value is written in the future.
-            group.slept.insert(id, Duration::from_secs(25));
             group.start(id, 10, |options| options.seeds = [old, 2, 3].map(NodeId::new).into());
         }
         group.run_for(Duration::from_millis(10));
@@ -75,9 +65,7 @@ fn a_partition() -> Result<(), String> {
 fn a_suspended_writer() -> Result<(), String> {
     for (lag, deletes) in [(0, false), (0, true), (100, false), (100, true)] {
         let mut group = Group::new(3);
-        group.hides_suspensions = true;
-        group.suspend(2, |group| group.run(lag));
-        group.run(30);
+        group.behind.insert(2, Duration::from_secs(lag));
         set(&mut group, 1, "old")?;
         group.run(2);
         know(&group, &[2, 3], "old")?;
@@ -98,54 +86,7 @@ fn a_suspended_writer() -> Result<(), String> {
     Ok(())
 }
 
-fn a_long_partition() -> Result<(), String> {
-    let mut group = Group::new(2);
-    group.divide(&[1], &[2]);
-    (0..3).try_for_each(|_| set(&mut group, 2, "early"))?;
-    group.run(3);
-    set(&mut group, 1, "late")?;
-    group.run(300);
-    group.heal();
-    group.run(60);
-    know(&group, &[1, 2], "late")
-}
-
-fn updates_in_a_partition() -> Result<(), String> {
-    for (early_writes, winner) in [(3, "early"), (1, "late")] {
-        let mut group = Group::new(2);
-        set(&mut group, 2, "first")?;
-        group.run(2);
-        group.divide(&[1], &[2]);
-        (0..early_writes).try_for_each(|_| set(&mut group, 2, "early"))?;
-        group.run(1);
-        set(&mut group, 1, "late")?;
-        group.heal();
-        group.run(20);
-        know(&group, &[1, 2], winner)?;
-    }
-    Ok(())
-}
-
-/// Node 1 repeats its write to beat that of node 3, while node 2 is cut off and replaces it.
-fn a_repeated_write() -> Result<(), String> {
-    let mut group = Group::new(3);
-    group.divide(&[1, 2], &[3]);
-    (0..5).try_for_each(|_| set(&mut group, 3, "oldest"))?;
-    group.run(1);
-    set(&mut group, 1, "old")?;
-    group.run(2);
-    know(&group, &[2], "old")?;
-    group.heal();
-    group.divide(&[1, 3], &[2]);
-    set(&mut group, 2, "new")?;
-    group.run(30);
-    know(&group, &[1, 3], "old")?;
-    group.heal();
-    group.run(60);
-    know(&group, &[1, 2, 3], "new")
-}
-
-fn a_held_write() -> Result<(), String> {
+fn a_cut_off_newcomer() -> Result<(), String> {
     for (deletes, pause_ms) in [(false, 60_000), (true, 60_000), (false, 300)] {
         let mut group = Group::new(2);
         group.divide(&[1, 2], &[3]);
@@ -163,35 +104,6 @@ fn a_held_write() -> Result<(), String> {
         require(told.count() == 2, || format!("nodes 2 and 3 should report one value: {:?}", group.news))?;
     }
     Ok(())
-}
-
-fn a_held_write_and_a_stale_member() -> Result<(), String> {
-    let mut group = Group::new(2);
-    set(&mut group, 1, "first")?;
-    group.run(2);
-    group.divide(&[1, 2], &[3]);
-    group.start(3, 10, |_| {});
-    (0..3).try_for_each(|_| set(&mut group, 3, "early"))?;
-    group.run(1);
-    group.heal();
-    group.divide(&[1], &[2, 3]);
-    set(&mut group, 1, "late")?;
-    group.run(20);
-    know(&group, &[2, 3], "early")?;
-    group.heal();
-    group.run(60);
-    know(&group, &[1, 2, 3], "late")
-}
-
-fn a_held_write_and_a_delay() -> Result<(), String> {
-    let mut group = Group::new(2);
-    set(&mut group, 1, "old")?;
-    group.run_for(Duration::from_millis(5));
-    group.heirs.insert(3, (3, Duration::from_millis(50)));
-    group.start(3, 10, |_| {});
-    set(&mut group, 3, "new")?;
-    group.run(10);
-    know(&group, &[1, 2, 3], "new")
 }
 
 /// Nodes 4 and 5 start, and meet only each other.
@@ -224,8 +136,7 @@ fn a_writer_that_has_left() -> Result<(), String> {
     Ok(())
 }
 
-/// The first write beats the last one by its version, and ages order the other pairs.
-fn a_cycle() -> Result<(), String> {
+fn three_sides() -> Result<(), String> {
     let mut group = Group::new(30);
     let sides: Vec<Vec<u64>> = (0..3).map(|side| (1..=30).filter(|id| id % 3 == side).collect()).collect();
     group.divide(&sides[0], &sides[1]);
@@ -233,11 +144,12 @@ fn a_cycle() -> Result<(), String> {
     set(&mut group, 1, "common")?;
     group.run(2);
     group.divide(&sides[1], &sides[2]);
-    for (id, writes) in [(1, 5), (3, 1), (2, 1)] {
-        (0..writes).try_for_each(|_| set(&mut group, id, "concurrent"))?;
+    for (id, writes, value) in [(1, 5, "first"), (3, 1, "second"), (2, 1, "last")] {
+        (0..writes).try_for_each(|_| set(&mut group, id, value))?;
         group.run(1);
     }
     group.heal();
     group.run(30);
-    group.know_the_same()
+    group.know_the_same()?;
+    know(&group, &[1], "last")
 }

@@ -8,17 +8,15 @@ use synod_transport::ids::NodeId;
 use super::group::{Group, Said};
 use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 13] = [
+pub(super) const RULES: [Rule; 11] = [
     ("a new id at the address of a crashed member doesn't keep it alive", || reused_address(0)),
     ("a late answer from a reused address isn't taken for a helper's", || reused_address(400)),
     ("an answer from a reused address doesn't confirm a goodbye", a_goodbye_to_a_reused_address),
     ("a write after a restart replaces the value of another member", a_write_before_the_first_sync),
-    ("a write after a restart replaces the member's own value whenever that turns up", own_value_turns_up),
+    ("a restarted member's writes aren't taken for those of its earlier process", own_value_turns_up),
     ("a write of a lone node spreads at once, and later writes replace it", a_write_while_alone),
-    ("a write isn't held back for ever", a_sync_that_never_ends),
-    ("a node that leaves passes on its writes", a_write_before_a_goodbye),
+    ("a write spreads although its node's sync never ends", a_sync_that_never_ends),
     ("a node that leaves passes on more writes than fit its goodbye", many_writes_before_a_goodbye),
-    ("a write between a restart and a goodbye replaces the old value", a_short_visit),
     ("a node that is its own seed doesn't sync with itself", own_seed),
     ("new metadata win although the incarnation is the same", metadata_after_a_restart),
     ("the only seed is found soon after it has left and restarted", only_seed_returns),
@@ -90,6 +88,7 @@ fn a_write_before_the_first_sync() -> Result<(), String> {
         group.run(5);
         know(&group, &[1, 2, 3], "newest")?;
     }
+    a_short_visit()?;
     a_write_just_after_another(|_| {})
 }
 
@@ -100,10 +99,9 @@ fn own_value_turns_up() -> Result<(), String> {
         group.divide(&[1], &[2, 3]);
         (0..writes).try_for_each(|_| set(&mut group, 3, "old"))?;
         group.run(2);
-        // The new process syncs with node 1, which has never heard of the key. The clock of node 2 stands still, so the old value looks later.
+        // The new process syncs with node 1, which has never heard of the key.
         group.heal();
         group.divide(&[2], &[1, 3]);
-        group.hides_suspensions = true;
         group.suspend(2, |group| {
             group.start(3, 11, |_| {});
             group.run(2);
@@ -145,14 +143,6 @@ fn a_sync_that_never_ends() -> Result<(), String> {
     know(&group, &[1, 2, 3], "new")
 }
 
-fn a_write_before_a_goodbye() -> Result<(), String> {
-    let mut group = stuck_newcomer()?;
-    group.run(5);
-    group.command(3, Command::Leave);
-    group.run(2);
-    know(&group, &[1, 2], "new")
-}
-
 fn many_writes_before_a_goodbye() -> Result<(), String> {
     let mut group = Group::new(2);
     for key in 0..10 {
@@ -184,10 +174,13 @@ fn a_short_visit() -> Result<(), String> {
 }
 
 fn own_seed() -> Result<(), String> {
+    let mut group = Group::new(0);
+    group.start(3, 10, |options| options.seeds.push(NodeId::new(3)));
+    group.run(5);
+    require(!group.node(3).is_joined(), || "the node has joined, although nobody else runs".to_owned())?;
     a_write_just_after_another(|options| options.seeds.push(NodeId::new(3)))
 }
 
-/// The delay of the messages makes the old value look later, so ages alone would choose it.
 fn a_write_just_after_another(change: fn(&mut Options)) -> Result<(), String> {
     let mut group = with_old_value()?;
     set(&mut group, 1, "recent")?;

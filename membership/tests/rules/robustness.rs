@@ -145,9 +145,9 @@ fn a_zone() -> Result<(), String> {
 }
 
 fn too_many_values() -> Result<(), String> {
-    let mut group = Group::new(3);
-    group.divide(&[1], &[2, 3]);
-    for id in [1, 2] {
+    let mut group = Group::new(5);
+    (1..5).for_each(|id| group.divide(&[id], &Vec::from_iter(id + 1..=5)));
+    for id in 1..=5 {
         for key in 0..MAX_KEYS {
             let key = format!("{key} {id}").into();
             group.command(id, Command::Set { key, value: "x".into() });
@@ -156,7 +156,7 @@ fn too_many_values() -> Result<(), String> {
     group.heal();
     group.run(60);
     let count = group.node(1).values().count();
-    require(count == MAX_KEYS, || format!("{count} values"))?;
+    require(count == 4 * MAX_KEYS, || format!("{count} values"))?;
     let answer = group.command(1, Command::Set { key: "0".into(), value: "x".into() });
     require(matches!(answer, Some(News::Rejected(_))), || format!("one more: {answer:?}"))?;
     group.know_the_same()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use synod_membership::gossip::{Change, Command, Entry, Gossip, Member, News, Packet};
@@ -13,14 +13,6 @@ use synod_transport::trace::Value;
 use tokio::sync::watch;
 
 use crate::address::{is_global, source_for};
-use crate::suspension::{Suspensions, uptime};
-
-/// What the application asks for.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Request {
-    Command(Command),
-    Delete(Bytes),
-}
 
 /// What this node knows.
 #[derive(Clone, Debug, Default)]
@@ -71,8 +63,8 @@ pub(crate) struct Connected {
     listen: Option<SocketAddr>,
     /// The real addresses of members on other hosts that announce a loopback address.
     found: BTreeMap<NodeId, SocketAddr>,
-    /// `None` in a simulation.
-    suspensions: Option<Suspensions>,
+    /// Whether time is virtual, so that the system's wall clock means nothing.
+    is_simulated: bool,
 }
 
 impl Connected {
@@ -88,7 +80,7 @@ impl Connected {
             view: watch::Sender::default(),
             listen,
             found: BTreeMap::new(),
-            suspensions: (!is_simulated).then(Suspensions::default),
+            is_simulated,
         };
         connected.show_own();
         connected
@@ -105,12 +97,6 @@ impl Connected {
             view.members.extend(me.map(|me| (me.id, me.clone())));
             view.values = self.gossip.values().map(|entry| (entry.key.clone(), entry.clone())).collect();
         });
-    }
-
-    /// Whether the view has the current version of every value. A message can change the version of a local write without any `News`.
-    fn is_shown(&self) -> bool {
-        let versions = self.gossip.values().map(|entry| entry.version);
-        versions.eq(self.view.borrow().values.values().map(|entry| entry.version))
     }
 
     /// Shows that the first sync has ended, and that a goodbye has begun or ended. `leave` is this step's command to leave.
@@ -174,7 +160,10 @@ impl Connected {
                 self.peers.remove(*id);
                 self.view.send_modify(|view| drop(view.members.remove(id)));
             }
-            News::Value(_) => self.show_own(),
+            News::Value(entry) => self.view.send_modify(|view| {
+                view.values.remove(&entry.key);
+                view.values.extend((!entry.is_deleted()).then(|| (entry.key.clone(), entry.clone())));
+            }),
             News::Health(_) | News::Done | News::Rejected(_) | News::Replaced => {}
         }
     }
@@ -182,7 +171,7 @@ impl Connected {
 
 impl Machine for Connected {
     type Message = Packet;
-    type Command = Request;
+    type Command = Command;
     type News = News;
 
     fn id(&self) -> NodeId {
@@ -196,37 +185,20 @@ impl Machine for Connected {
     fn step(
         &mut self,
         now: Instant,
-        input: Input<'_, Packet, Request>,
+        input: Input<'_, Packet, Command>,
         effects: &mut Effects<Packet, News>,
     ) -> Result<(), Fatal> {
-        if let Some(suspensions) = &mut self.suspensions {
-            self.gossip.set_suspended(suspensions.total(now, SystemTime::now(), uptime));
+        if !self.is_simulated {
+            self.gossip.set_wall_clock(now, since_1970());
         }
         let is_command = matches!(input, Input::Command { .. });
         let leave = match input {
-            Input::Command { tag, command: Request::Command(Command::Leave) } => Some(tag),
+            Input::Command { tag, command: Command::Leave } => Some(tag),
             _ => None,
         };
         let before = effects.events.len();
         let is_wake = matches!(input, Input::Wake);
-        match input {
-            Input::Command { tag, command: Request::Delete(key) } => {
-                self.gossip.delete(now, tag, key, effects)
-            }
-            Input::Command { tag, command: Request::Command(command) } => {
-                self.gossip.step(now, Input::Command { tag, command }, effects)
-            }
-            Input::Message { from, message, .. } => {
-                self.gossip.step(now, Input::message(from, message), effects)
-            }
-            // The protocol refuses both, and has no storage.
-            Input::Propose { tag, .. } | Input::Read { tag } => {
-                self.gossip.step(now, Input::Read { tag }, effects)
-            }
-            Input::Wake | Input::Persisted(_) | Input::Snapshot { .. } => {
-                self.gossip.step(now, Input::Wake, effects)
-            }
-        }?;
+        self.gossip.step(now, input, effects)?;
         for event in effects.events.iter_mut().skip(before) {
             if let Event::News { news, .. } = event {
                 self.show(news);
@@ -235,10 +207,15 @@ impl Machine for Connected {
         if is_wake {
             self.correct_addresses(effects);
         }
-        if is_command || !self.is_shown() {
+        if is_command {
             self.show_own();
         }
         self.show_phase(leave, effects.events.get(before..).unwrap_or_default());
         Ok(())
     }
+}
+
+/// Zero if the clock shows an earlier date.
+pub(crate) fn since_1970() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

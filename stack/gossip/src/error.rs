@@ -14,7 +14,7 @@ pub enum JoinError {
         /// The reason.
         source: io::Error,
     },
-    /// The metadata is longer than 512 bytes, or the period is zero.
+    /// The name or the metadata is too long, or the period is zero.
     #[error("invalid option: {0}")]
     Option(&'static str),
     /// The address is in use, or needs [`MemberOptions::keys`](crate::MemberOptions::keys).

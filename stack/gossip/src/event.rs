@@ -22,7 +22,7 @@ pub enum Event {
     Replaced,
     /// So many events were waiting that this number of them was dropped. [`Members::list`](crate::Members::list) is up to date.
     Missed(u64),
-    /// Another member has deleted this key, or it was evicted because several members added the last keys at the same time.
+    /// Another member has deleted this key, or it was evicted because several members had added too many keys concurrently.
     Deleted(Bytes),
     /// An instance with other keys or another group name has contacted this one, or was contacted by it. Both keep running, but apart.
     Mismatch(Mismatch),
@@ -47,6 +47,9 @@ impl Event {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Member(_, it) if !it.name.is_empty() => {
+                write!(f, "member {} at {} is {}", it.name.escape_debug(), it.address, it.state)
+            }
             Self::Member(_, it) => write!(f, "member {} at {} is {}", it.id, it.address, it.state),
             Self::Forgotten(id) => write!(f, "member {id} is forgotten"),
             Self::Value(entry) => write!(f, "member {} has set {}", entry.set_by, entry.key.escape_ascii()),

@@ -7,7 +7,6 @@ mod event;
 mod members;
 mod options;
 mod seeds;
-mod suspension;
 
 pub use error::{JoinError, MembersError};
 pub use event::Event;

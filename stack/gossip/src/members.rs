@@ -3,14 +3,14 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_membership::gossip::{Command, Entry, Gossip, Member, News, Options};
 use synod_node::{Control, Handle};
 use synod_tcp::{TcpTransport, split_addresses};
 use synod_transport::host::Host;
-use synod_transport::ids::{Incarnation, LogIndex, NodeId};
+use synod_transport::ids::{LogIndex, NodeId};
 use synod_transport::machine::Machine as _;
 use synod_transport::net::{Inbound, Transport};
 use synod_transport::store::MemLogStore;
@@ -20,7 +20,7 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::timeout;
 
 use crate::address::{listen_for_others, reachable, resolve_all};
-use crate::connected::{Connected, Request, View};
+use crate::connected::{Connected, View, since_1970};
 use crate::error::{JoinError, MembersError};
 use crate::event::Event;
 use crate::options::MemberOptions;
@@ -52,11 +52,13 @@ pub struct Members {
     mismatches: Option<broadcast::Receiver<Mismatch>>,
     /// Closed when the sockets are closed and all tasks have ended. Nothing is ever sent.
     running: watch::Receiver<()>,
+    /// Whether this handle has reported that another process has its id.
+    is_replaced: bool,
 }
 
 impl Members {
-    /// Joins the others, or waits for them. Every instance needs an id of its own. It listens on `listen`, with UDP and TCP, and
-    /// `seeds` are the addresses of some others. All instances can have the same list.
+    /// Joins the others of a group, or waits for them. Every instance needs an `id` of its own: a number, or a name such as its host's. It listens
+    /// on `listen`, with UDP and TCP, and `seeds` are the addresses of some others. All instances can have the same list.
     ///
     /// Returns as soon as this instance has the values of the members that have answered. It waits up to a second for an answer, and
     /// up to two more for the values. The search for others never ends.
@@ -66,11 +68,12 @@ impl Members {
     /// # Errors
     /// When the address can't be used.
     pub async fn join<S: Into<String>>(
-        id: u64,
+        group: impl Into<String>,
+        id: impl ToString,
         listen: impl Into<String>,
         seeds: impl IntoIterator<Item = S>,
     ) -> Result<Self, JoinError> {
-        Self::start(MemberOptions::new(id, listen, seeds)).await
+        Self::start(MemberOptions::new(group, id, listen, seeds)).await
     }
 
     /// Like [`join`](Self::join), with more options.
@@ -102,9 +105,8 @@ impl Members {
         let mut network = UdpTransport::bind(udp).await?;
         let address = reachable(options.advertise.unwrap_or(network.local_addr()), &records);
 
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let incarnation = Incarnation::new(u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX));
-        let mut gossip = Options::new(id, incarnation, address);
+        let mut gossip = Options::new(id, since_1970(), address);
+        gossip.name = options.name.clone();
         gossip.cluster = options.cluster_id();
         gossip.seeds = seeds.aliases();
         gossip.metadata = options.metadata.clone();
@@ -142,7 +144,7 @@ impl Members {
             let (_outcome, ()) = tokio::join!(biased; driver.run(), upkeep);
             drop(ended);
         });
-        Self { id, address, node, control, view, events, mismatches: None, running }
+        Self { id, address, node, control, view, events, mismatches: None, running, is_replaced: false }
     }
 
     /// All known members, including this one and those that have failed recently, sorted by id.
@@ -162,6 +164,10 @@ impl Members {
 
     /// Waits for the next change. `None` once this instance has stopped. If you stop waiting, no event is lost.
     pub async fn next(&mut self) -> Option<Event> {
+        if self.is_replaced {
+            self.node.stop().await;
+            return None;
+        }
         loop {
             let news = tokio::select! {
                 biased;
@@ -170,7 +176,10 @@ impl Members {
             };
             match news.map(Event::from_news) {
                 Ok(None) => {}
-                Ok(event) => return event,
+                Ok(event) => {
+                    self.is_replaced = event == Some(Event::Replaced);
+                    return event;
+                }
                 Err(RecvError::Lagged(count)) => return Some(Event::Missed(count)),
                 Err(RecvError::Closed) => return None,
             }
@@ -180,17 +189,14 @@ impl Members {
     /// Changes what this instance says about itself, such as its role or its load.
     ///
     /// # Errors
-    /// When it is longer than 512 bytes, or this instance has stopped.
+    /// When it is longer than 512 bytes, less the name, or this instance has stopped.
     pub async fn set_metadata(&self, metadata: impl Into<Bytes>) -> Result<(), MembersError> {
         self.command(Command::SetMetadata(metadata.into())).await
     }
 
     /// Sets a small value that all members will know. It stays until somebody [deletes](Self::delete) it, also after this instance has ended.
     ///
-    /// A write beats those that its instance has seen. If two instances create the key without knowing of each other's write, after a start or
-    /// in a partition, the later write wins if its instance still runs when they meet. Of two concurrent updates of a key that both
-    /// knew, the one with the higher version wins. The module `gossip` of `synod-membership` lists the
-    /// exceptions.
+    /// A write beats those that its instance has seen. Of two concurrent writes, the later one by the hosts' clocks wins.
     ///
     /// If each instance sets a key of its own instead of using its metadata, the others must delete that key
     /// after `Change::Left` or `Change::Failed`. They will also delete it during a partition, so the owner
@@ -206,9 +212,9 @@ impl Members {
     /// [`set`](Self::set).
     ///
     /// # Errors
-    /// When the key is longer than 64 bytes, when it is unknown and there is no room for its tombstone, or this instance has stopped.
+    /// When the key is longer than 64 bytes, or this instance has stopped.
     pub async fn delete(&self, key: impl Into<Bytes>) -> Result<(), MembersError> {
-        self.request(Request::Delete(key.into())).await
+        self.command(Command::Delete(key.into())).await
     }
 
     /// The value of a key, as far as this instance knows.
@@ -243,11 +249,7 @@ impl Members {
     }
 
     async fn command(&self, command: Command) -> Result<(), MembersError> {
-        self.request(Request::Command(command)).await
-    }
-
-    async fn request(&self, request: Request) -> Result<(), MembersError> {
-        match self.control.command(request).await {
+        match self.control.command(command).await {
             Ok(News::Rejected(reason)) => Err(MembersError::Rejected(reason)),
             Ok(_) => Ok(()),
             Err(_) => Err(MembersError::Stopped),
@@ -274,6 +276,7 @@ impl Clone for Members {
             events: self.control.news(),
             mismatches: self.mismatches.as_ref().map(broadcast::Receiver::resubscribe),
             running: self.running.clone(),
+            is_replaced: self.is_replaced,
         }
     }
 }

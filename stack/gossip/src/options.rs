@@ -2,7 +2,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_membership::gossip::MAX_METADATA;
+use synod_membership::gossip::{MAX_METADATA, MAX_NAME, id_of};
 use synod_tcp::split_addresses;
 use synod_transport::ids::ClusterId;
 use synod_udp::{Keys, Unauthenticated};
@@ -18,6 +18,8 @@ pub struct MemberOptions {
     ///
     /// If two have it, the older one gets `Event::Replaced` after some periods, and stops.
     pub id: u64,
+    /// The name that the others see in their lists, of at most 255 bytes. It is empty if the id was given as a number.
+    pub name: String,
     /// The address to listen on, with UDP and TCP, such as `0.0.0.0:7000`. With keys, a name that this host maps to
     /// loopback, as Debian does with its own name, stands for all addresses. `localhost` and IP addresses mean what they say.
     ///
@@ -34,7 +36,8 @@ pub struct MemberOptions {
     /// By default, an instance that listens on `0.0.0.0` announces the address from which it reaches its
     /// seeds or the other members.
     pub advertise: Option<SocketAddr>,
-    /// The name of the group. Instances with different names stay apart, and report a [`Mismatch`](crate::Mismatch).
+    /// The name of the group. Instances with different names stay apart, and report a [`Mismatch`](crate::Mismatch). That matters
+    /// when one starts at the address of another group's lost member.
     pub cluster: String,
     /// Secret keys that all instances share. Needed if any of them is on another host.
     ///
@@ -43,7 +46,7 @@ pub struct MemberOptions {
     pub keys: Option<Keys>,
     /// Whether instances on other hosts are allowed without keys.
     pub unauthenticated: Unauthenticated,
-    /// What this instance says about itself, at most 512 bytes.
+    /// What this instance says about itself, at most 512 bytes together with its name.
     pub metadata: Bytes,
     /// Each instance tests one other in this time. A crash is first suspected after 1.6 periods on average. Default 1 s.
     ///
@@ -53,18 +56,22 @@ pub struct MemberOptions {
 }
 
 impl MemberOptions {
-    /// The default options.
+    /// The default options for a member of the named group. `id` is a number, or a name whose hash becomes the id.
+    #[expect(clippy::needless_pass_by_value, reason = "callers pass numbers and `&str`")]
     pub fn new<S: Into<String>>(
-        id: u64,
+        group: impl Into<String>,
+        id: impl ToString,
         listen: impl Into<String>,
         seeds: impl IntoIterator<Item = S>,
     ) -> Self {
+        let name = id.to_string();
         Self {
-            id,
+            id: id_of(&name).get(),
+            name: if name.parse::<u64>().is_ok() { String::new() } else { name },
             listen: listen.into(),
             seeds: seeds.into_iter().map(Into::into).collect(),
             advertise: None,
-            cluster: String::new(),
+            cluster: group.into(),
             keys: None,
             unauthenticated: Unauthenticated::default(),
             metadata: Bytes::new(),
@@ -73,8 +80,11 @@ impl MemberOptions {
     }
 
     pub(crate) fn check(&self) -> Result<(), JoinError> {
-        if self.metadata.len() > MAX_METADATA {
-            return Err(JoinError::Option("the metadata is longer than 512 bytes"));
+        if self.name.len() > MAX_NAME {
+            return Err(JoinError::Option("the name is longer than 255 bytes"));
+        }
+        if self.metadata.len() + self.name.len() + usize::from(!self.name.is_empty()) > MAX_METADATA {
+            return Err(JoinError::Option("the metadata is longer than 512 bytes, less the name"));
         }
         if self.period.is_zero() {
             return Err(JoinError::Option("the period is zero"));

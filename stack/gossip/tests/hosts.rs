@@ -44,7 +44,7 @@ async fn bind(id: u64) -> TcpTransport {
 
 async fn run(id: u64, network: TcpTransport, other: u64, port: u16) -> Members {
     let own = (OWN, network.local_addr().port()).into();
-    let mut options = Options::new(NodeId::new(id), Incarnation::new(1), own);
+    let mut options = Options::new(NodeId::new(id), Duration::from_secs(1), own);
     (options.seeds, options.period) = (vec![NodeId::new(other)], Duration::from_millis(50));
     let peers = network.peers();
     peers.set_name(NodeId::new(other), &format!("host:{port}")).unwrap();

@@ -3,8 +3,6 @@
 
 mod deploys;
 mod hosts;
-#[path = "../src/suspension.rs"]
-mod suspension;
 
 use std::net::{TcpListener, UdpSocket};
 use std::time::Duration;
@@ -13,8 +11,9 @@ use synod_gossip::{Event, Keys, MemberOptions, Members};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-fn options(id: u64, seeds: &[&Members]) -> MemberOptions {
-    let mut options = MemberOptions::new(id, "127.0.0.1:0", seeds.iter().map(|it| it.address().to_string()));
+fn options(id: impl ToString, seeds: &[&Members]) -> MemberOptions {
+    let mut options =
+        MemberOptions::new("test", id, "127.0.0.1:0", seeds.iter().map(|it| it.address().to_string()));
     options.period = Duration::from_millis(50);
     options
 }
@@ -104,17 +103,39 @@ async fn without_keys_a_name_for_loopback_stays_on_loopback() {
     assert_eq!(members.address(), ([127, 0, 1, 1], port).into());
 }
 
-#[test]
-fn a_suspension_counts_and_a_step_of_the_wall_clock_does_not() {
-    let mut suspensions = suspension::Suspensions::default();
-    let mut total = |driver: u64, wall, uptime| {
-        let now = synod_transport::time::Instant::from_millis(1000 * driver);
-        let wall = std::time::UNIX_EPOCH + Duration::from_secs(wall);
-        suspensions.total(now, wall, || Some(Duration::from_secs(uptime))).as_secs()
+#[tokio::test]
+async fn members_are_listed_under_their_names() {
+    let one = Members::start(options("orders-a", &[])).await.unwrap();
+    let two = Members::start(options(2, &[&one])).await.unwrap();
+    let listed = Vec::from_iter(two.list().into_iter().map(|it| (it.id.get(), it.name)));
+    assert_eq!(listed, [(2, String::new()), (one.id(), "orders-a".to_owned())]);
+    assert!(one.set_metadata(vec![0; 504]).await.is_err());
+    one.set_metadata(vec![0; 503]).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_member_of_another_group_at_a_lost_members_address_stays_apart() {
+    let mut one = Members::start(options(1, &[])).await.unwrap();
+    let two = Members::start(options(2, &[&one])).await.unwrap();
+    let address = two.address().to_string();
+    one.set("secret", "of the first group").await.unwrap();
+    two.leave().await;
+    let stranger = Members::join("other", 3, address, [""; 0]).await.unwrap();
+    event(&mut one, |it| matches!(it, Event::Mismatch(_))).await;
+    assert_eq!((stranger.list().len(), stranger.values().len()), (1, 0));
+}
+
+#[tokio::test]
+async fn the_events_of_a_replaced_member_end() {
+    let seed = Members::start(options(1, &[])).await.unwrap();
+    let [mut first, mut second] =
+        [Members::start(options(2, &[&seed])).await, Members::start(options(2, &[&seed])).await]
+            .map(Result::unwrap);
+    let is_replaced = |it: &Event| *it == Event::Replaced;
+    let first_stops = tokio::select! {
+        _ = event(&mut first, is_replaced) => true,
+        _ = event(&mut second, is_replaced) => false,
     };
-    assert_eq!(
-        [total(0, 100, 50), total(1, 5000, 51), total(2, 5061, 112), total(3, 0, 113)],
-        [0, 0, 60, 60]
-    );
-    assert_eq!(suspension::uptime().is_some(), cfg!(target_os = "linux"));
+    let mut replaced = if first_stops { first } else { second };
+    assert_eq!(timeout(Duration::from_secs(20), replaced.next()).await, Ok(None));
 }

@@ -22,7 +22,9 @@ pub(crate) async fn start(node: &StartedReplica, metadata: Bytes) -> Result<Memb
     tcp.progress = Some(Progress::default());
     let network = TcpTransport::bind_on(node.ports.channel(Channel::Gossip), tcp).await?;
     let (id, peers) = (group.identity.id, network.peers());
-    let mut options = Options::new(id, group.incarnation, group.address);
+    let mut options = Options::new(id, node.environment.wall_clock(), group.address);
+    (options.incarnation, options.seed) =
+        (group.incarnation, id.get() ^ group.incarnation.get().rotate_left(32));
     (options.cluster, options.metadata, options.period) =
         (group.identity.cluster, metadata, group.election_timeout);
     for (other, member) in group.members().iter().filter(|(other, _)| *other != id) {

@@ -24,7 +24,7 @@ pub fn gossip_machine(data: &[u8]) {
 
 fn run(data: &[u8]) -> Execution {
     let mut tape = Tape::new(data);
-    let mut options = Options::new(ME, Incarnation::new(10), ([10, 0, 0, 1], 1).into());
+    let mut options = Options::new(ME, Duration::from_millis(10), ([10, 0, 0, 1], 1).into());
     options.cluster = CLUSTER;
     options.seeds = (0..tape.below(3)).map(|id| NodeId::new(2 + u64::from(id))).collect();
     options.max_members = 1 + usize::from(tape.below(60));
@@ -79,6 +79,7 @@ impl Execution {
             9 => Command::Test(near(tape)),
             10 => Command::Forget(near(tape)),
             11 if tape.byte() < 8 => Command::Leave,
+            12 => Command::Delete(text(tape, 65)),
             _ => {
                 let from = NodeId::new(2 + u64::from(tape.below(5)));
                 let message = message(tape);
@@ -156,7 +157,7 @@ fn message(tape: &mut Tape<'_>) -> Option<Packet> {
         out.u8(state);
         state
     };
-    let kind = tape.below(7);
+    let kind = tape.below(9);
     out.u8(kind);
     match kind {
         0 | 1 | 3 => out.u32(tape.below(4).into()),
@@ -179,6 +180,11 @@ fn message(tape: &mut Tape<'_>) -> Option<Packet> {
             out.u32(count.into());
             (0..count).for_each(|_| out.u64(tape.number(3)));
         }
+        7 => {
+            out.bool(tape.flag());
+            (0..16).for_each(|_| out.u64(tape.number(0)));
+        }
+        8 => values(tape, &mut out)?,
         _ => {}
     }
     let count = tape.below(5);
@@ -199,16 +205,50 @@ fn message(tape: &mut Tape<'_>) -> Option<Packet> {
     }
     let count = tape.below(3);
     out.u16(count.into());
-    for _ in 0..count {
-        for most in [64, 512] {
-            let text = text(tape, most);
-            out.u16(u16::try_from(text.len()).ok()?);
-            out.raw(&text);
-        }
-        out.u64(tape.number(1));
-        out.u64(tape.number(3));
-    }
+    (0..count).try_for_each(|_| entry(tape, &mut out))?;
     Some(Packet::decode(&mut Reader::new(out.take())).expect("valid"))
+}
+
+/// A few writes, slices and wanted writes of a few processes. It is short enough to be passed on.
+fn values(tape: &mut Tape<'_>, out: &mut Writer) -> Option<()> {
+    let dot = |tape: &mut Tape<'_>, out: &mut Writer| {
+        let parts = [tape.below(2).into(), tape.below(2).into(), tape.number(3)];
+        parts.into_iter().for_each(|it| out.u64(it));
+        parts[2]
+    };
+    out.u64(tape.number(0));
+    out.u64(tape.number(3));
+    let writes = tape.below(2);
+    out.u16(writes.into());
+    for _ in 0..writes {
+        dot(tape, out);
+        entry(tape, out)?;
+    }
+    let slices = tape.below(3);
+    out.u16(slices.into());
+    for _ in 0..slices {
+        let first = dot(tape, out);
+        let last = first.saturating_add(tape.number(3));
+        let kept = Vec::from_iter((first..=last).take(4).filter(|_| tape.flag()));
+        out.u64(last);
+        out.u8(u8::try_from(kept.len()).ok()?);
+        kept.into_iter().for_each(|it| out.u64(it));
+    }
+    let wanted = tape.below(3);
+    out.u16(wanted.into());
+    (0..wanted).for_each(|_| _ = dot(tape, out));
+    Some(())
+}
+
+fn entry(tape: &mut Tape<'_>, out: &mut Writer) -> Option<()> {
+    for most in [64, 512] {
+        let text = text(tape, most);
+        out.u16(u16::try_from(text.len()).ok()?);
+        out.raw(&text);
+    }
+    out.u64(tape.number(1));
+    out.u64(tape.number(3));
+    Some(())
 }
 
 /// Executions with messages of all kinds.

@@ -229,7 +229,7 @@ pub fn gossip_message(data: &[u8]) {
 pub fn gossip_message_seeds() -> Vec<Vec<u8>> {
     let ids = [1, 2].map(NodeId::new);
     let mut nodes = ids.map(|id| {
-        let mut options = Options::new(id, Incarnation::new(5), "[::1]:7000".parse().expect("valid"));
+        let mut options = Options::new(id, Duration::from_millis(5), "[::1]:7000".parse().expect("valid"));
         options.seeds = ids.into_iter().filter(|seed| *seed != id).collect();
         Gossip::new(options)
     });

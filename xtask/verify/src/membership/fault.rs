@@ -98,10 +98,6 @@ faults_of_values_and! {
     KeepZone = "keep-zone" breaks "the zone of an address stays on its computer"
         edit("gossip::state::new", "SocketAddr::new(options.address.ip(), options.address.port())", "options.address");
 
-    /// Takes over any number of values.
-    AnyNumberOfValues = "any-number-of-values" breaks "all nodes keep the same values if there are too many"
-        edit("gossip::store::drop_excess", "self.live() <= MAX_KEYS", "true");
-
     /// Never begins the next period.
     EndlessPeriod = "endless-period" breaks "even the longest period ends"
         edit("gossip::state::new", "Duration::from_secs(3600)", "Duration::from_secs(1 << 33)");
@@ -128,35 +124,6 @@ faults_of_values_and! {
     GoodbyeToAnybody = "goodbye-to-anybody" breaks "an answer from a reused address doesn't confirm a goodbye"
         edit("gossip::leaving::on_goodbye_ack", "self.goodbye.unconfirmed.remove(&from)", "self.goodbye.unconfirmed.pop_first().is_some()");
 
-    /// Gives a write its version before it has heard the old value.
-    WriteAtOnce = "write-at-once" breaks "a write after a restart replaces the value of another member"
-        edit("gossip::writes::write", "self.writes.is_synced", "true");
-
-    /// Lets a value of its earlier process replace its own.
-    BelieveEarlierProcess = "believe-earlier-process"
-        breaks "a write after a restart replaces the member's own value whenever that turns up"
-        edit("gossip::writes::write_to_repeat", "heard.entry.set_by == self.options.id", "false");
-
-    /// Holds back writes for the longest time, although it has synced.
-    NeverSynced = "never-synced" breaks "a write of a lone node spreads at once, and later writes replace it"
-        edit("gossip::writes::release_if_synced", "*values == self.values.fingerprint()", "false");
-
-    /// Waits for a sync for ever.
-    HoldForever = "hold-forever" breaks "a write isn't held back for ever"
-        edit("gossip::writes::release_if_synced", "now.since(since) >= self.options.period * SYNC_PERIODS", "false");
-
-    /// Leaves with the writes that it has held back.
-    LeaveWithWrites = "leave-with-writes" breaks "a node that leaves passes on its writes"
-        edit("gossip::leaving::finish_leaving", "self.release_writes();", "");
-
-    /// Passes on only the writes that fit its goodbye.
-    ShortGoodbye = "short-goodbye" breaks "a node that leaves passes on more writes than fit its goodbye"
-        edit("gossip::leaving::say_goodbye", "self.hand_over_values(*heir, effects);", "");
-
-    /// Leaves without asking for the values that its writes must replace.
-    LeaveWithoutSync = "leave-without-sync" breaks "a write between a restart and a goodbye replaces the old value"
-        edit("gossip::leaving::say_goodbye", "self.send_digest(*heir, effects);", "");
-
     /// Takes its own digest for another node's.
     SyncWithItself = "sync-with-itself" breaks "a node that is its own seed doesn't sync with itself"
         edit("gossip::step::on_packet", "from == self.options.id", "false");
@@ -178,14 +145,6 @@ faults_of_values_and! {
     /// Says goodbye only once.
     OneGoodbye = "one-goodbye" breaks "a lost goodbye is repeated"
         edit("gossip::leaving::continue_leaving", "self.goodbye.attempts >= ATTEMPTS", "true");
-
-    /// Trusts its values to members that leave too.
-    HeirsThatLeave = "heirs-that-leave" breaks "values outlive members that leave together"
-        edit("gossip::leaving::finish_leaving", "!confirmed.is_empty()", "false");
-
-    /// Hands over every value that it is gossiping.
-    HandOverOldValues = "hand-over-old-values" breaks "a newcomer that leaves doesn't send old values back"
-        edit("gossip::sync::hand_over_values", "is_recent(it)", "(is_recent(it) | true)");
 
     /// Forgets members while old news about them are still around.
     ForgetAtOnce = "forget-at-once" breaks "old news don't bring back members that have left together"
@@ -236,14 +195,6 @@ faults_of_values_and! {
         edit("gossip::reconnect::reconnect", "self.sample(left, 1)", "left.clone()");
 
     // Datagrams.
-
-    /// Answers a digest with one message.
-    OneDelta = "one-delta" breaks "a newcomer gets many values in datagrams"
-        edit("gossip::sync::with_room", "bytes > self.left", "false");
-
-    /// Sends the values in the same order each time.
-    SameOrder = "same-order" breaks "a newcomer gets all values although the end of each burst is lost"
-        edit("gossip::sync::send_delta", "self.rng.below(self.values.len() as u64)", "0_u64");
 
     /// Sends its digest in one message.
     OneDigest = "one-digest" breaks "nodes compare many members in datagrams"
@@ -379,12 +330,6 @@ faults_of_values_and! {
     /// Always claims its id back.
     ClaimForever = "claim-forever" breaks "one of two processes with the same id stops"
         edit("gossip::learning::hear_about_self", "self.has_claimed_id = true;", "");
-
-    /// Lets the highest id win, even if its value is older.
-    HighestIdWins = "highest-id-wins" breaks "values reach everybody, and the newest wins"
-        edit("gossip::value::replaces",
-            "(self.version, self.set_by, &self.value) > (other.version, other.set_by, &other.value)",
-            "(other.set_by, other.version) > (self.set_by, self.version)");
 
     // Configurations.
 

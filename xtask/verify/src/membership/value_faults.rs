@@ -1,135 +1,143 @@
-//! The planted faults in the order of gossip's writes, and in the deletion of keys.
+//! The planted faults of gossip's values: their order, their deletion, and how they spread.
 
 /// Declares these faults, and the others that it is given.
 macro_rules! faults_of_values_and {
     ($($others:tt)*) => { synod_plant::faults! {
-        /// Lets an older write with a higher version replace its own.
-        IgnoreAges = "ignore-ages" breaks "a write wins although its node has synced only with another newcomer"
-            edit("gossip::past::is_after", "other.written < self.written", "false");
+        // The order of writes.
 
-        /// Sends values that look new.
-        SyncWithoutAges = "sync-without-ages" breaks "after a partition, the later write wins"
-            edit("gossip::message::add_value", "value.written.age_ns(now)", "0");
+        /// Counts the versions of a key, and ignores its clock.
+        OnlyCounters = "only-counters" breaks "a write wins although its node has synced only with another newcomer"
+            edit("gossip::writes::write", "self.wall_clock().as_micros()", "0_u128");
 
-        /// Lets ages decide even against a write that has seen its own.
-        TrustAges = "trust-ages" breaks "a write beats one that it has seen, whatever the clocks say"
-            edit("gossip::past::is_after", "!other.past.may_have_seen(self.past)", "true");
+        /// The same, under random faults.
+        CountersUnderFaults = "counters-under-faults"
+            breaks "after random joins, stalls, partitions and leaves, each key has its last write"
+            edit("gossip::writes::write", "self.wall_clock().as_micros()", "0_u128");
 
-        /// Takes each of its writes for the first one of the key.
-        ForgetOrigins = "forget-origins" breaks "a write beats one that it has seen, whatever the clocks say"
-            edit("gossip::writes::write", "self.values.seen(&entry.key)", "0");
+        /// Dates its writes by the start of its process.
+        StoppedClock = "stopped-clock" breaks "after a partition, the later write wins"
+            edit("gossip::writes::write", "self.wall_clock().as_micros()", "self.options.started_at.as_micros()");
 
-        /// Believes that a write with a higher version has seen a newcomer's.
-        NoOrigins = "no-origins" breaks "a write wins although its node has synced only with another newcomer"
-            edit("gossip::past::may_have_seen", "other.origins & !self.origins == 0", "true");
+        /// The same right after a restart, when the start seems to be long ago.
+        ClockFromZero = "clock-from-zero" breaks "a write after a restart replaces the value of another member"
+            edit("gossip::writes::write", "self.wall_clock().as_micros()",
+                "self.wall_clock().saturating_sub(self.options.started_at).as_micros()");
 
-        /// Believes that two updates with the same version have seen each other.
-        TieBySender = "tie-by-sender" breaks "versions order the updates of a key in a partition, and ages break a tie"
-            edit("gossip::past::may_have_seen", "self.version > other.version", "self.version >= other.version");
+        /// Reads its clock in whole hours.
+        CoarseClock = "coarse-clock" breaks "of three concurrent writes, the last one wins"
+            edit("gossip::writes::write", "self.wall_clock().as_micros()", "u128::from(self.wall_clock().as_secs() / 3600)");
 
-        /// Makes a repeated write look like a new one.
-        RepeatAsNew = "repeat-as-new" breaks "a repeated write doesn't overtake one that has seen it"
-            edit("gossip::writes::publish", "write.past.version == 0", "true");
+        /// Ignores the version that it replaces.
+        OnlyClocks = "only-clocks" breaks "a write beats one that it has seen, whatever the clocks say"
+            edit("gossip::writes::write", "it.version.checked_add(1)", "it.version.checked_mul(0)");
 
-        /// Lets a new key inherit the origins of all dropped tombstones.
-        FloorFillsOrigins = "floor-fills-origins" breaks "a newcomer's write wins in a group that has a floor"
-            edit("gossip::writes::publish",
-                "Past::origin(&self.options, floor)",
-                "if floor > 0 { u64::MAX } else { Past::origin(&self.options, floor) }");
+        /// Lets the write win that arrives last.
+        LastArrival = "last-arrival" breaks "a newcomer's write loses against a later one"
+            edit("gossip::store::insert", "(old.entry.rank(), old.dot) > (new.entry.rank(), new.dot)", "false");
 
-        /// Creates a key again with the origin that it had before.
-        SameOriginAgain = "same-origin-again"
-            breaks "ages decide against a key that was created again after its tombstone was dropped"
-            edit("gossip::writes::publish", "self.values.floor()", "(0, self.values.floor().1)");
+        /// Lets the highest id win, even if its value is older.
+        HighestIdWins = "highest-id-wins" breaks "values reach everybody, and the newest wins"
+            edit("gossip::store::insert", "(old.entry.rank(), old.dot) > (new.entry.rank(), new.dot)",
+                "(old.entry.set_by, old.entry.version) > (new.entry.set_by, new.entry.version)");
 
-        /// Publishes a held write above a later one.
-        HeldAlwaysWins = "held-always-wins" breaks "a held write loses against a later one"
-            edit("gossip::writes::learn_value", "self.is_later_than_held(&heard, &held)", "false");
+        /// Numbers its writes as its earlier process did.
+        SameOrigin = "same-origin" breaks "a restarted member's writes aren't taken for those of its earlier process"
+            edit("gossip::state::origin", "Origin { started_ms, hash: parts.into_iter().fold(0, mix) }",
+                "Origin { started_ms: 0, hash: options.id.get() }");
 
-        /// Lets an older write replace that of another process.
-        OnlyWritersRepeat = "only-writers-repeat" breaks "the later write wins although its writer has left"
-            edit("gossip::store::defend", "known.is_after(heard)", "false");
-
-        /// Lets a held write seem to have seen every update of the first value that it meets.
-        HeldSeesUpdates = "held-sees-updates"
-            breaks "a held write loses against a later one although it meets an older one first"
-            edit("gossip::writes::learn_value", "self.past_of_held(&held, &heard)", "Past { origins: heard.past.origins, ..held.past }");
-
-        /// Takes an age for exact, although it misses the delay of its messages.
-        ExactAges = "exact-ages" breaks "a held write beats one that only the network's delay makes look later"
-            edit("gossip::writes::is_later_than_held", "self.options.period / 10", "self.options.period * 0");
-
-        /// Defends a key against every other write, again and again.
-        DefendForever = "defend-forever" breaks "three writes that beat each other in a cycle settle"
-            edit("gossip::store::defend", "is_later && overruled.include(heard.past)", "!known.is_same_write(heard)");
-
-        /// Drops a newcomer's tombstone below the floor at once.
-        YoungFloor = "young-floor" breaks "a deletion below the floor loses no other key"
-            edit("gossip::writes::learn_values", "self.values.is_deletion_below_floor(&heard)",
-                "(self.values.is_deletion_below_floor(&heard) & false)");
-
-        /// Drops its young tombstones when it takes over a floor.
-        DropYoungTombstones = "drop-young-tombstones" breaks "taking over a floor doesn't make it younger"
-            edit("gossip::store::adopt_floor", "it.dated.written > written.plus(margin)", "(it.dated.written > written.plus(margin)) & false");
-
-        /// Evicts a key that is below the floor of another member.
-        EvictBelowFloor = "evict-below-floor"
-            breaks "a full group with a floor and its newcomers evict the same key, and report it"
-            edit("gossip::store::drop_excess", "self.floor.max(self.heard_floor)", "self.floor");
-
-        /// Holds any number of deletions back.
-        EndlessDeletions = "endless-deletions" breaks "a node that has met nobody refuses a deletion that it can't remember"
-            edit("gossip::writes::obstacle", "unknown_deleted() >= TOMBSTONES", "unknown_deleted() == usize::MAX");
-
-        /// Orders all writes by their versions.
-        OnlyVersions = "only-versions" breaks "after random joins, stalls, partitions and leaves, each key has its last write"
-            edit("gossip::writes::write_to_repeat", "own.is_after(heard)", "false")
-            edit("gossip::store::defend", "known.is_after(heard)", "false");
-
-        /// Takes a tenth off each age.
-        ShrinkAges = "shrink-ages" breaks "the later write wins after a partition that lasts a hundred times their distance"
-            edit("gossip::past::age_ns", "age / 1000", "age / 10");
-
-        /// Accepts a tombstone for another member's value that is younger than the floor.
-        OnlyWritersRescue = "only-writers-rescue" breaks "a newcomer's key outlives its writer although it is below the floor"
-            edit("gossip::writes::outlives_floor", "known.is_after(heard)", "false")
-            edit("gossip::store::defend", "known.is_after(heard)", "false");
-
-        /// Leaves the time of a suspension out of its ages.
-        AgesStandStill = "ages-stand-still" breaks "a suspended member doesn't bring back a key whose tombstone is dropped"
-            edit("gossip::state::age_clock", "self.now.plus(self.suspended)", "self.now");
-
-        /// Takes every unknown key for a deleted one once it has a floor.
-        EndlessFloor = "endless-floor" breaks "an unknown key above the floor counts as live"
-            edit("gossip::store::is_purged", "is_covered(entry, self.floor)", "self.floor > 0");
-
-        /// Reports only values, so an owner doesn't notice that its key was deleted.
-        UnwarnedOwner = "unwarned-owner" breaks "owners that set their deleted key again have it after a partition"
-            edit("gossip::writes::learn_value", "shown.is_some()", "false");
-
-        /// Counts deleted keys against the limit.
-        TombstonesTakeRoom = "tombstones-take-room" breaks "writers that come and go are never refused"
-            edit("gossip::store::live", "self.entries.len() - self.tombstones", "self.entries.len()");
+        // Deletions.
 
         /// Tells the application nothing of a deletion.
         SilentDeletion = "silent-deletion" breaks "a deletion right after a start removes the old value"
-            edit("gossip::writes::learn_value", "shown.is_some()", "false");
+            edit("gossip::store::take_changes", "before != now", "!now.is_deleted()");
 
-        /// Accepts a deleted value again once the tombstone is dropped.
-        NoFloor = "no-floor" breaks "a deleted key doesn't come back after its tombstone is dropped"
-            edit("gossip::store::is_purged", "is_covered(entry, self.floor)", "false");
+        /// The same, so an owner doesn't notice that its key was deleted.
+        UnwarnedOwner = "unwarned-owner" breaks "owners that set their deleted key again have it after a partition"
+            edit("gossip::store::take_changes", "before != now", "!now.is_deleted()");
 
-        /// Never takes over a floor, so the knowledge of a deletion ends with the processes that have seen it.
-        OwnFloorOnly = "own-floor-only" breaks "a deleted key doesn't come back after its tombstone is dropped"
-            edit("gossip::store::adopt_floor", "floor <= self.floor", "true");
+        /// Counts deleted keys against the limit.
+        TombstonesTakeRoom = "tombstones-take-room" breaks "writers that come and go are never refused"
+            edit("gossip::store::live", "self.writes.len() - self.tombstones.len()", "self.writes.len()");
 
-        /// Takes over a floor before it has the values below it.
-        AdoptAnyFloor = "adopt-any-floor" breaks "dropping tombstones loses no live key"
-            edit("gossip::store::adopt_floor", "live_fingerprint != self.live_fingerprint", "false");
+        /// Gives up a value only for a tombstone.
+        OnlyTombstones = "only-tombstones" breaks "a deleted key doesn't come back after its tombstone is dropped"
+            edit("gossip::exchange::on_values", "self.values.apply(slice);", "");
+
+        /// Applies what it hears about the writes of one process to those of all.
+        SharedNumbers = "shared-numbers" breaks "a key that is set during a partition survives the other side's deletions"
+            edit("gossip::store::apply", "self.retire(slice.origin, first, kept - 1);",
+                "for origin in Vec::from_iter(self.ledgers.keys().copied()) { self.retire(origin, first, kept - 1); }");
+
+        /// Calls the writes obsolete that it has never had.
+        SpanGaps = "span-gaps" breaks "a write that a node has missed isn't taken for obsolete"
+            edit("gossip::ledger::slices", "it.last + 1 == first", "true");
 
         /// Keeps all tombstones.
-        NeverPurge = "never-purge" breaks "a burst of deletions delays new keys, but not for good"
-            edit("gossip::store::purge", "self.tombstones <= TOMBSTONES", "true");
+        NeverPurge = "never-purge" breaks "a newcomer's sync stays small after many deletions"
+            edit("gossip::store::enforce_limits", "self.tombstones.len() > MAX_TOMBSTONES", "false");
+
+        /// Remembers every process that has ever written.
+        NeverForget = "never-forget" breaks "a newcomer's sync stays small after many writers"
+            edit("gossip::store::forget_old_processes", "MAX_IDLE_LEDGERS", "usize::MAX");
+
+        /// Evicts keys as soon as there are more than a node may add.
+        EvictAtOnce = "evict-at-once" breaks "keys that both sides add to a full group are kept"
+            edit("gossip::store::enforce_limits", "4 * MAX_KEYS", "MAX_KEYS");
+
+        /// Takes over any number of values.
+        AnyNumberOfValues = "any-number-of-values" breaks "all nodes keep the same values if there are too many"
+            edit("gossip::store::enforce_limits", "4 * MAX_KEYS", "usize::MAX");
+
+        // How values spread.
+
+        /// Leaves its writes to the exchanges.
+        SilentWrites = "silent-writes" breaks "a write spreads although its node's sync never ends"
+            edit("gossip::writes::write", "self.first_unsent.get_or_insert(dot.number);", "");
+
+        /// Doesn't pass a broadcast on.
+        NoRelay = "no-relay" breaks "a change costs each member little more than its value"
+            edit("gossip::exchange::on_values", "values.relay_through > self.options.id", "false");
+
+        /// Passes on only its own writes.
+        OnlyOwnWrites = "only-own-writes" breaks "the later write wins although its writer has left"
+            edit("gossip::exchange::on_values", "self.values.by_dot(*dot)",
+                "self.values.by_dot(*dot).filter(|it| it.entry.set_by == self.options.id)");
+
+        /// Asks for the writes that it has, too.
+        WantAll = "want-all" breaks "a lost change is repaired without the other values"
+            edit("gossip::exchange::on_values", "!self.values.knows(*dot)", "true");
+
+        /// The same, so each burst begins with the same writes.
+        SameBurst = "same-burst" breaks "a newcomer gets all values although the end of each burst is lost"
+            edit("gossip::exchange::on_values", "!self.values.knows(*dot)", "true");
+
+        /// Puts all values into one message.
+        OnePage = "one-page" breaks "a newcomer gets many values in datagrams"
+            edit("gossip::exchange::paginate", "bytes > left", "pages.is_empty()");
+
+        /// Offers a newcomer no values.
+        NoOffer = "no-offer" breaks "a write of a lone node spreads at once, and later writes replace it"
+            edit("gossip::sync::on_digest", "self.send_summary(from, false, effects)", "()");
+
+        /// Offers its values to release 7 in a form that it drops.
+        OnlyNewMembers = "only-new-members" breaks "values pass to and from a member of release 7"
+            edit("gossip::step::on_packet", "packet.is_from_release_7()", "false");
+
+        // Goodbyes.
+
+        /// Leaves with the writes that it hasn't sent yet.
+        LeaveWithWrites = "leave-with-writes" breaks "a node that leaves passes on more writes than fit its goodbye"
+            edit("gossip::leaving::say_goodbye", "self.next_writes = now;", "")
+            edit("gossip::leaving::say_goodbye", "self.hand_over_values(*heir, effects)", "()");
+
+        /// Leaves before others can ask for the values that only it has.
+        LeaveDuringExchange = "leave-during-exchange" breaks "values outlive members that leave together"
+            edit("gossip::leaving::continue_leaving", "now >= goodbye.quiet_at", "true");
+
+        /// Hands over every value that it has.
+        HandOverOldValues = "hand-over-old-values" breaks "a newcomer that leaves doesn't send old values back"
+            edit("gossip::leaving::hand_over_values", "self.own_writes(0)",
+                "self.paginate(&Vec::from_iter(self.values.iter()), &[], &[])");
 
         $($others)*
     } };

@@ -33,7 +33,7 @@ fn gossip_bounds_its_messages() {
     for seed in 0..40 {
         let start: Factory<Gossip> = Box::new(|id, incarnation, _, _| {
             let address = ([10, 0, 0, u8::try_from(id.get()).unwrap()], 7000).into();
-            let mut options = gossip::Options::new(id, incarnation, address);
+            let mut options = gossip::Options::new(id, Duration::from_millis(incarnation.get()), address);
             (options.seeds, options.period) = (vec![NodeId::new(1)], Duration::from_millis(200));
             Ok(Gossip::new(options))
         });

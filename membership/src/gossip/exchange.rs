@@ -1,0 +1,101 @@
+//! Brings the values of two nodes together (anti-entropy). Only writes that are missing are sent.
+//!
+//! ```text
+//!   A ── summary ──▶ B     a hash for each bucket of ledgers
+//!     ◀── slices ───       for the buckets that differ: which writes B has, and which are obsolete
+//!     ── wanted ───▶       those that A doesn't know
+//!     ◀── writes ───
+//! ```
+//!
+//! B also answers with its own summary, which starts the same in the other direction. Each message stands alone, and the next exchange repairs a loss.
+
+use synod_traits::ids::NodeId;
+use synod_traits::time::Instant;
+
+use super::message::{Body, Values};
+use super::state::{Gossip, News, Out};
+use super::store::BUCKETS;
+use super::value::{Dot, Slice, Write};
+
+impl Gossip {
+    /// Starts an exchange with a node whose fingerprint differs, at most once per period.
+    pub(super) fn compare_values(&mut self, now: Instant, with: NodeId, effects: &mut Out) {
+        // A node without values leaves that to the other one, so that a group without values never sends a summary.
+        if now >= self.next_summary && self.values.fingerprint() != 0 {
+            self.next_summary = now.plus(self.options.period);
+            self.send_summary(with, false, effects);
+        }
+    }
+
+    pub(super) fn send_summary(&self, to: NodeId, is_answer: bool, effects: &mut Out) {
+        effects.send(to, self.packet(Body::Summary { buckets: Box::new(*self.values.buckets()), is_answer }));
+    }
+
+    pub(super) fn on_summary(
+        &mut self,
+        from: NodeId,
+        theirs: &[u64; BUCKETS],
+        is_answer: bool,
+        effects: &mut Out,
+    ) {
+        if theirs == self.values.buckets() {
+            return;
+        }
+        self.await_exchange();
+        if !is_answer {
+            self.send_summary(from, true, effects);
+        }
+        let mut slices = self.values.differences(theirs);
+        // A full buffer drops the end of a burst, which must not be the same each time.
+        let first = usize::try_from(self.rng.below(slices.len().max(1) as u64)).unwrap_or(0);
+        slices.rotate_left(first);
+        self.send_values(from, self.paginate(&[], &slices, &[]), effects);
+    }
+
+    pub(super) fn on_values(&mut self, from: NodeId, values: &Values, effects: &mut Out) {
+        if values.relay_through > self.options.id {
+            self.relay(values, self.options.id, values.relay_through, effects);
+        }
+        values.writes.iter().for_each(|write| self.values.insert(write.clone()));
+        let mut wanted = Vec::new();
+        for slice in &values.slices {
+            self.values.apply(slice);
+            let kept = slice.kept.iter().map(|number| Dot { origin: slice.origin, number: *number });
+            wanted.extend(kept.filter(|dot| !self.values.knows(*dot)));
+        }
+        if !values.wanted.is_empty() {
+            self.await_exchange();
+        }
+        let writes = Vec::from_iter(values.wanted.iter().filter_map(|dot| self.values.by_dot(*dot)));
+        self.send_values(from, self.paginate(&writes, &[], &wanted), effects);
+    }
+
+    /// Tells the application of the values that others have changed in this step.
+    pub(super) fn report_values(&mut self, effects: &mut Out) {
+        self.values.forget_old_processes();
+        self.values.take_changes().for_each(|entry| effects.report(None, News::Value(entry)));
+    }
+
+    pub(super) fn send_values(&self, to: NodeId, pages: Vec<Values>, effects: &mut Out) {
+        pages.into_iter().for_each(|page| effects.send(to, self.packet(Body::Values(Box::new(page)))));
+    }
+
+    /// Fills as few messages as possible.
+    pub(super) fn paginate(&self, writes: &[&Write], slices: &[Slice], wanted: &[Dot]) -> Vec<Values> {
+        let empty = Values { fingerprint: self.values.fingerprint(), ..Values::default() };
+        let room = self.room(&Body::Values(Box::new(empty.clone())));
+        let (mut pages, mut left) = (Vec::new(), 0);
+        let mut add = |bytes: usize, item: &dyn Fn(&mut Values)| {
+            if bytes > left {
+                pages.push(empty.clone());
+                left = room;
+            }
+            left = left.saturating_sub(bytes);
+            pages.last_mut().into_iter().for_each(item);
+        };
+        writes.iter().for_each(|it| add(it.encoded_len(), &|page| page.writes.push(Write::clone(it))));
+        slices.iter().for_each(|it| add(it.encoded_len(), &|page| page.slices.push(it.clone())));
+        wanted.iter().for_each(|it| add(Dot::BYTES, &|page| page.wanted.push(*it)));
+        pages
+    }
+}
