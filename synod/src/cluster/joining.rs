@@ -229,6 +229,16 @@ impl JoinTask {
                 is_confirmed = false;
                 continue;
             };
+            if self.would_weaken_quorum(&request, &members) {
+                group.is_joined.send_replace(true);
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!("this node stays a learner until its disk has room");
+                }
+                if timeout(pause, group.changes.changed(version)).await == Ok(None) {
+                    return;
+                }
+                continue;
+            }
             match self.ask_everyone(&request).await {
                 Response::Done(_) if !is_confirmed && me.is_some_and(|me| me.address == group.address) => {
                     is_confirmed = true;
@@ -252,6 +262,15 @@ impl JoinTask {
                 return;
             }
         }
+    }
+
+    /// A further voter can enlarge the quorum, which one with a full disk doesn't help to reach.
+    fn would_weaken_quorum(&self, request: &Request, members: &Configuration) -> bool {
+        let (group, id) = (&self.group, self.group.identity.id);
+        matches!(request, Request::Promote { .. })
+            && group.space.is_full(group.store.0)
+            && group.changes.predecessors(members, id).is_empty()
+            && group.changes.stand_ins(members, id).is_empty()
     }
 
     /// Whether this node learns in time that its latest configuration is committed.
