@@ -625,3 +625,19 @@ async fn work_with_several_locks_ends_when_one_is_lost() {
     locks.flush().await;
     assert!(locks.holders("a").await.unwrap().is_empty());
 }
+
+#[tokio::test]
+async fn a_job_that_misses_one_of_its_locks_leaves_no_minimum_hold() {
+    let folder = TempDir::new().unwrap();
+    let locks = Locks::local(folder.path()).unwrap();
+    let job = |names: &'static [&'static str]| {
+        let once = locks.clone().with_minimum_hold(Duration::from_secs(3600));
+        tokio::spawn(async move { once.run_all(names, async |_| {}).await })
+    };
+    let busy = locks.lock("b").await.unwrap();
+    assert!(matches!(job(&["a", "b"]).await.unwrap(), Err(LockError::Refused(_))));
+    busy.release().await;
+    assert_eq!(job(&["b"]).await.unwrap(), Ok(()));
+    assert!(matches!(job(&["a", "b"]).await.unwrap(), Err(LockError::Refused(_))));
+    assert_eq!(job(&["a", "c"]).await.unwrap(), Ok(()));
+}

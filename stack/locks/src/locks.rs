@@ -240,12 +240,16 @@ impl Locks {
         loop {
             let mut locks = BTreeMap::new();
             for name in &names {
-                locks.insert(*name, self.lock(name).await?);
+                let wanted = self.wanted(name)?;
+                let wait = wanted.wait && self.minimum_hold.is_zero();
+                locks.insert(*name, self.request(Acquire { wait, ..wanted }).await?);
             }
-            // A minimum hold would refuse the second attempt.
-            if !self.minimum_hold.is_zero() || locks.values().all(|lock| !lock.left().is_zero()) {
-                return Ok(locks);
+            if locks.values().any(|lock| lock.left().is_zero()) {
+                continue;
             }
+            let Err(error) = self.begin_holds(&names).await else { return Ok(locks) };
+            join_all(locks.into_values().map(Lock::release)).await;
+            return Err(error);
         }
     }
 
@@ -426,21 +430,35 @@ impl Locks {
         Ok(if is_exempt { format!("{name}#{EXEMPT}{:x}", number >> 4) } else { format!("{name}#{number:x}") })
     }
 
-    /// Takes the lock, and then a second one that is left to expire. The first is released again if somebody else has the second.
+    /// Takes the lock if it is free, and begins its minimum hold. The lock is released again if that fails.
     async fn request_once(&self, name: &str) -> Result<Lock, LockError> {
-        let wanted = Acquire { wait: false, ..self.wanted(name)? };
-        let owner = self.owner(true)?;
-        let hold = Acquire::new(format!("{name}{MINIMUM_HOLD}"), owner, self.minimum_hold.max(MIN_TTL));
-        let lock = self.request(wanted).await?;
-        if let Err(error) = retry(|| self.grants.hold(&hold)).await {
-            if !matches!(error, LockError::Refused(_)) {
-                // Only the answer may be lost. The hold would then keep every host from running the job.
-                report_release(&hold.name, retry(|| self.grants.withdraw_failed(&hold)).await);
-            }
-            lock.release().await;
-            return Err(error);
+        let lock = self.request(Acquire { wait: false, ..self.wanted(name)? }).await?;
+        let Err(error) = self.begin_holds(&[name].into()).await else { return Ok(lock) };
+        lock.release().await;
+        Err(error)
+    }
+
+    /// With a minimum hold, takes a second lock beside each of these, which is left to expire. Takes all of them, or none.
+    async fn begin_holds(&self, names: &BTreeSet<&str>) -> Result<(), LockError> {
+        if self.minimum_hold.is_zero() {
+            return Ok(());
         }
-        Ok(lock)
+        let (owner, mut holds) = (self.owner(true)?, Vec::new());
+        for name in names {
+            let hold = Acquire::new(format!("{name}{MINIMUM_HOLD}"), &owner, self.minimum_hold.max(MIN_TTL));
+            let taken = retry(|| self.grants.hold(&hold)).await;
+            // After another error, only the answer may be lost. The hold would then keep every host from running the job.
+            if !matches!(taken, Err(LockError::Refused(_))) {
+                holds.push(hold);
+            }
+            if let Err(error) = taken {
+                for hold in &holds {
+                    report_release(&hold.name, retry(|| self.grants.withdraw_failed(hold)).await);
+                }
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 }
 
