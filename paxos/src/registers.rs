@@ -456,11 +456,13 @@ impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
                 if self.deleted.len() >= MAX_READY {
                     self.deleted.clear();
                 }
+                let is_deletion = deleted.is_some();
                 self.deleted.extend(deleted.map(|deleted| (answer.key.clone(), deleted)));
                 // In a small cluster, this was the last answer.
                 self.on_deleted(slot, answer, out);
+                let is_forgotten = is_deletion && !self.deleted.contains_key(&answer.key);
                 let is_short = value.as_ref().is_none_or(|value| value.len() <= MAX_READY_VALUE);
-                if let Some(ballot) = ready.filter(|_| is_short) {
+                if let Some(ballot) = ready.filter(|_| is_short && !is_forgotten) {
                     self.ready.insert(answer.key.clone(), (ballot, value.clone()));
                 }
                 round.report(&News::Done { value, changed }, out);

@@ -10,7 +10,7 @@ use synod_node::{CommandError, Control};
 use synod_paxos::registers::{self as paxos, Command, News};
 use synod_redb::DiskStatus;
 use synod_transport::machine::Refusal;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 
 use super::disk::OnDisk;
 use crate::net::rpc::{Request, Response, Rpc};
@@ -20,11 +20,14 @@ use crate::services::registers::operation::{Change, Operation, Outcome};
 
 /// The number of queues for changes. Changes to the same register share a queue. With this many, changes to different registers rarely do.
 const LINES: usize = 256;
+/// How many reads run at once. Those of one register share a round. The protocol would refuse them beyond its own limit.
+const READS: usize = 2048;
 
 pub(super) struct Local {
     control: Control<OnDisk>,
     disk: DiskStatus,
     lines: Vec<Mutex<()>>,
+    reads: Semaphore,
     hasher: RandomState,
     /// The most bytes of a key and its value.
     largest: usize,
@@ -33,7 +36,7 @@ pub(super) struct Local {
 impl Local {
     pub(super) fn new(control: Control<OnDisk>, disk: DiskStatus, largest: usize) -> Self {
         let lines = std::iter::repeat_with(Mutex::default).take(LINES).collect();
-        Self { control, disk, lines, hasher: RandomState::new(), largest }
+        Self { control, disk, lines, reads: Semaphore::new(READS), hasher: RandomState::new(), largest }
     }
 
     pub(super) async fn command(
@@ -57,11 +60,11 @@ impl Backend for Local {
             return Err(ChangeError::TooLarge(self.largest));
         }
         let line = usize::try_from(self.hasher.hash_one(&operation.key) % LINES as u64).unwrap_or(0);
-        let _turn = match self.lines.get(line) {
-            Some(line) => Some(line.lock().await),
-            None => None,
-        };
         let is_read = operation.change == Change::Read;
+        let _turn = match self.lines.get(line).filter(|_| !is_read) {
+            Some(line) => (Some(line.lock().await), None),
+            None => (None, Some(self.reads.acquire().await.map_err(|_| ChangeError::Stopped)?)),
+        };
         if !is_read && self.disk.is_full() {
             return Err(ChangeError::DiskFull);
         }
