@@ -186,6 +186,7 @@ impl<S: StateStore, T: TimeSource> Local<S, T> {
         if local.opens.is_some() {
             // If the earlier instance still runs, this write ends its renewals. Otherwise the wait would prove nothing.
             local.write(stored.taken_over())?;
+            local.opens = Some(local.clock.monotonic().plus(stored.longest));
         }
         Ok(local)
     }
