@@ -26,11 +26,11 @@
 //! Members can set and delete small values. A write beats every write of its key that its member has seen. Of two concurrent writes, the one
 //! that is later by its member's wall clock wins. A member sends each write once to all others, which repair losses by comparing hashes.
 //!
-//! A member gives up a value only on the evidence that it was replaced or deleted. That evidence is limited:
+//! A member gives up a value only for the write that replaces it, or on the evidence that its key was deleted. That evidence is limited:
 //!
 //! - A deletion also beats earlier writes that it hasn't seen, but only while it is among the latest 1024 deletions.
 //! - Members remember the latest 1024 processes whose writes are all obsolete. If a member is cut off for longer than that, it can bring back
-//!   a deleted value of an older process.
+//!   a deleted value of an older process. One of release 7 can do so after 1024 deletions.
 
 mod contact;
 mod exchange;

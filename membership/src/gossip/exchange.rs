@@ -3,8 +3,8 @@
 //! ```text
 //!   A ── summary ──▶ B     a hash for each bucket of ledgers
 //!     ◀── slices ───       for the buckets that differ: which writes B has, and which are obsolete
-//!     ── wanted ───▶       those that A doesn't know
-//!     ◀── writes ───
+//!     ── wanted ───▶       those that A doesn't know, and the writes of A that B has called obsolete
+//!     ◀── writes ───       the wanted ones, and what has replaced the others, or that their keys are gone
 //! ```
 //!
 //! B also answers with its own summary, which starts the same in the other direction. Each message stands alone, and the next exchange repairs a loss.
@@ -17,6 +17,15 @@ use super::state::{Gossip, News, Out};
 use super::store::BUCKETS;
 use super::value::{Dot, Slice, Write};
 
+/// The contents of any number of [`Values`].
+#[derive(Default)]
+pub(super) struct Items {
+    pub(super) writes: Vec<Write>,
+    pub(super) slices: Vec<Slice>,
+    pub(super) wanted: Vec<Dot>,
+    pub(super) gone: Vec<Dot>,
+}
+
 impl Gossip {
     /// Starts an exchange with a node whose fingerprint differs, at most once per period.
     pub(super) fn compare_values(&mut self, now: Instant, with: NodeId, effects: &mut Out) {
@@ -24,6 +33,7 @@ impl Gossip {
         if now >= self.next_summary && self.values.fingerprint() != 0 {
             self.next_summary = now.plus(self.options.period);
             self.send_summary(with, false, effects);
+            self.ask_release_7(with, effects);
         }
     }
 
@@ -49,25 +59,46 @@ impl Gossip {
         // A full buffer drops the end of a burst, which must not be the same each time.
         let first = usize::try_from(self.rng.below(slices.len().max(1) as u64)).unwrap_or(0);
         slices.rotate_left(first);
-        self.send_values(from, self.paginate(&[], &slices, &[]), effects);
+        self.send_values(from, self.paginate(&Items { slices, ..Items::default() }), effects);
     }
 
     pub(super) fn on_values(&mut self, from: NodeId, values: &Values, effects: &mut Out) {
         if values.relay_through > self.options.id {
             self.relay(values, self.options.id, values.relay_through, effects);
         }
-        values.writes.iter().for_each(|write| self.values.insert(write.clone()));
-        let mut wanted = Vec::new();
+        let (keys_differed, mut answer) = (self.values.keys() != values.keys, Items::default());
+        values.gone.iter().for_each(|dot| self.values.retire(*dot));
+        values.writes.iter().for_each(|write| self.on_write(write, &mut answer));
+        let has_same_keys = self.values.keys() == values.keys;
         for slice in &values.slices {
-            self.values.apply(slice);
+            if has_same_keys {
+                self.values.adopt(slice);
+            }
+            answer.writes.extend(self.values.disputed(slice).cloned());
             let kept = slice.kept.iter().map(|number| Dot { origin: slice.origin, number: *number });
-            wanted.extend(kept.filter(|dot| !self.values.knows(*dot)));
+            answer.wanted.extend(kept.filter(|dot| !self.values.knows(*dot)));
         }
+        answer.writes.extend(values.wanted.iter().filter_map(|dot| self.values.by_dot(*dot)).cloned());
         if !values.wanted.is_empty() {
             self.await_exchange();
         }
-        let writes = Vec::from_iter(values.wanted.iter().filter_map(|dot| self.values.by_dot(*dot)));
-        self.send_values(from, self.paginate(&writes, &[], &wanted), effects);
+        self.send_values(from, self.paginate(&answer), effects);
+        // Now the slices can be adopted that came before these writes.
+        let is_direct = values.relay_through == NodeId::new(0);
+        if is_direct && keys_differed && has_same_keys && self.values.fingerprint() != values.fingerprint {
+            self.send_summary(from, false, effects);
+        }
+    }
+
+    /// Answers a write that this node knows to be obsolete with the reason.
+    fn on_write(&mut self, write: &Write, answer: &mut Items) {
+        let is_obsolete = self.values.is_obsolete(write.dot);
+        self.values.insert(write.clone());
+        match self.values.get(&write.entry.key) {
+            Some(better) if is_obsolete && better.beats(write) => answer.writes.push(better.clone()),
+            None if is_obsolete => answer.gone.push(write.dot),
+            _ => {}
+        }
     }
 
     /// Tells the application of the values that others have changed in this step.
@@ -81,8 +112,9 @@ impl Gossip {
     }
 
     /// Fills as few messages as possible.
-    pub(super) fn paginate(&self, writes: &[&Write], slices: &[Slice], wanted: &[Dot]) -> Vec<Values> {
-        let empty = Values { fingerprint: self.values.fingerprint(), ..Values::default() };
+    pub(super) fn paginate(&self, Items { writes, slices, wanted, gone }: &Items) -> Vec<Values> {
+        let (fingerprint, keys) = (self.values.fingerprint(), self.values.keys());
+        let empty = Values { fingerprint, keys, ..Values::default() };
         let room = self.room(&Body::Values(Box::new(empty.clone())));
         let (mut pages, mut left) = (Vec::new(), 0);
         let mut add = |bytes: usize, item: &dyn Fn(&mut Values)| {
@@ -93,9 +125,10 @@ impl Gossip {
             left = left.saturating_sub(bytes);
             pages.last_mut().into_iter().for_each(item);
         };
-        writes.iter().for_each(|it| add(it.encoded_len(), &|page| page.writes.push(Write::clone(it))));
+        writes.iter().for_each(|it| add(it.encoded_len(), &|page| page.writes.push(it.clone())));
         slices.iter().for_each(|it| add(it.encoded_len(), &|page| page.slices.push(it.clone())));
         wanted.iter().for_each(|it| add(Dot::BYTES, &|page| page.wanted.push(*it)));
+        gone.iter().for_each(|it| add(Dot::BYTES, &|page| page.gone.push(*it)));
         pages
     }
 }

@@ -45,13 +45,24 @@ impl Ledger {
         !self.kept.is_empty()
     }
 
-    /// Whether the write is kept or obsolete.
-    pub(super) fn knows(&self, number: u64) -> bool {
-        self.kept.contains_key(&number)
-            || self.obsolete.range(..=number).next_back().is_some_and(|it| number <= *it.1)
+    /// The range of obsolete writes that contains a number.
+    pub(super) fn obsolete(&self, number: u64) -> Option<(u64, u64)> {
+        let (first, last) = self.obsolete.range(..=number).next_back()?;
+        (number <= *last).then_some((*first, *last))
     }
 
+    /// Adds a write that isn't kept yet, even an obsolete one.
     pub(super) fn keep(&mut self, number: u64, key: Bytes) {
+        if let Some((first, last)) = self.obsolete(number) {
+            self.obsolete.remove(&first);
+            self.fingerprint ^= mix(self.hash(first), last);
+            if first < number {
+                self.retire(first, number - 1);
+            }
+            if number < last {
+                self.retire(number + 1, last);
+            }
+        }
         self.fingerprint ^= self.hash(number);
         self.kept.insert(number, key);
     }

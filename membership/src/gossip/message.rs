@@ -52,12 +52,16 @@ pub(super) enum Body {
 pub(super) struct Values {
     /// Sums up the values of the node that has made this message.
     pub(super) fingerprint: u64,
+    /// Sums up the keys that have a value there.
+    pub(super) keys: u64,
     /// The receiver passes the message on to the members whose ids follow its own, up to this one.
     pub(super) relay_through: NodeId,
     pub(super) writes: Vec<Write>,
     pub(super) slices: Vec<Slice>,
     /// The writes that the sender asks for.
     pub(super) wanted: Vec<Dot>,
+    /// Obsolete writes of keys of which the sender has nothing any more, not even a tombstone.
+    pub(super) gone: Vec<Dot>,
 }
 
 /// A statement about a member. If it is suspected, `accuser` got no answer from it.
@@ -159,7 +163,7 @@ impl Body {
             Self::Values(it) => {
                 let items =
                     it.writes.iter().map(Write::encoded_len).chain(it.slices.iter().map(Slice::encoded_len));
-                8 + 8 + 3 * 2 + items.sum::<usize>() + it.wanted.len() * Dot::BYTES
+                3 * 8 + 4 * 2 + items.sum::<usize>() + (it.wanted.len() + it.gone.len()) * Dot::BYTES
             }
         }
     }
@@ -209,10 +213,12 @@ impl Body {
             Self::Values(values) => {
                 out.u8(8);
                 out.u64(values.fingerprint);
+                out.u64(values.keys);
                 out.u64(values.relay_through.get());
                 encode_list(&values.writes, Write::encode, out);
                 encode_list(&values.slices, Slice::encode, out);
                 encode_list(&values.wanted, Dot::encode, out);
+                encode_list(&values.gone, Dot::encode, out);
             }
         }
     }
@@ -243,10 +249,12 @@ impl Body {
             }
             8 => Self::Values(Box::new(Values {
                 fingerprint: from.u64()?,
+                keys: from.u64()?,
                 relay_through: from.node()?,
                 writes: decode_list(from, Write::decode)?,
                 slices: decode_list(from, Slice::decode)?,
                 wanted: decode_list(from, Dot::decode)?,
+                gone: decode_list(from, Dot::decode)?,
             })),
             kind => return Err(WireError::Undefined { field: "kind of message", value: kind.into() }),
         })

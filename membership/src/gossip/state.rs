@@ -172,6 +172,8 @@ pub struct Gossip {
     /// The earliest times for another broadcast of writes, and for another exchange of values.
     pub(super) next_writes: Instant,
     pub(super) next_summary: Instant,
+    /// The members that are known to run release 7.
+    pub(super) of_release_7: BTreeSet<NodeId>,
     /// How many more messages will say something new about this node itself.
     pub(super) own_news: u32,
     pub(super) news: Spread<NodeId>,
@@ -248,6 +250,7 @@ impl Gossip {
             first_unsent: None,
             next_writes: Instant::ZERO,
             next_summary: Instant::ZERO,
+            of_release_7: BTreeSet::new(),
             own_news: Self::sends(1),
             news: Spread::new(),
             round: Vec::new(),

@@ -89,6 +89,7 @@ impl Gossip {
         self.learn_members(now, from, core::mem::take(&mut packet.members), is_sync, effects);
         let Packet { fingerprint, body, entries, .. } = packet;
         self.adopt_entries(entries);
+        self.note_release(from, &body, is_release_7, effects);
         // A node that is one of its own seeds hears its own digest.
         let is_echo = from == self.options.id;
         let is_reconnect = matches!(body, Body::Ack { probe } if self.is_reconnect(probe));
@@ -118,7 +119,7 @@ impl Gossip {
             Body::Digest { known, values } => self.on_digest(from, &known, values, is_release_7, effects),
             Body::Delta { wanted, wants_values } => {
                 self.tell(from, &wanted, effects);
-                if wants_values {
+                if wants_values && is_release_7 {
                     self.send_entries(from, false, effects);
                 }
             }

@@ -2,9 +2,11 @@
 //!
 //! Tombstones can't stay for ever, but a node that was cut off may bring a deleted value back at any time. And that value looks just like one
 //! that only this node has ever had. So each write has a [`Dot`], and a node remembers the dots of the writes that are *obsolete*, because they
-//! were replaced or their tombstone was dropped. Those form a few ranges of numbers for each process. A write is only ever given up on the
-//! evidence that it is obsolete, and both sets only grow, so messages may arrive in any order. This is the causal context of Almeida, Shoker and
-//! Baquero, *Delta State Replicated Data Types* (2018).
+//! were replaced or their tombstone was dropped. Those form a few ranges of numbers for each process. This is the causal context of Almeida,
+//! Shoker and Baquero, *Delta State Replicated Data Types* (2018).
+//!
+//! Ranges travel apart from the writes that have replaced them, and those may never arrive. So a node adopts ranges only from a node that has
+//! the same keys, and never for a write that it has. Then an obsolete write of a key of which the node has nothing proves a deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +33,7 @@ pub(super) struct Store {
     idle: BTreeSet<Origin>,
     buckets: [u64; BUCKETS],
     fingerprint: u64,
+    keys: u64,
     /// The keys that have changed since the last [`Store::take_changes`], and their values before that.
     changed: BTreeMap<Bytes, Option<Entry>>,
 }
@@ -60,6 +63,11 @@ impl Store {
         self.fingerprint
     }
 
+    /// A hash of the keys that have a value.
+    pub(super) const fn keys(&self) -> u64 {
+        self.keys
+    }
+
     pub(super) const fn buckets(&self) -> &[u64; BUCKETS] {
         &self.buckets
     }
@@ -74,40 +82,57 @@ impl Store {
         self.ledgers.iter().filter(|it| differs(*it.0)).flat_map(|it| it.1.slices(0)).collect()
     }
 
-    pub(super) fn knows(&self, dot: Dot) -> bool {
-        self.ledgers.get(&dot.origin).is_some_and(|it| it.knows(dot.number))
+    pub(super) fn is_obsolete(&self, dot: Dot) -> bool {
+        self.ledgers.get(&dot.origin).is_some_and(|it| it.obsolete(dot.number).is_some())
     }
 
-    /// Adds a write. Of two writes of a key, the one with the lower rank becomes obsolete.
+    pub(super) fn knows(&self, dot: Dot) -> bool {
+        self.is_obsolete(dot) || self.by_dot(dot).is_some()
+    }
+
+    /// Adds a write. Of two writes of a key, the one with the lower rank becomes obsolete, even if the other one was called that.
     pub(super) fn insert(&mut self, new: Write) {
-        if self.knows(new.dot) {
+        if self.by_dot(new.dot).is_some() {
             return;
         }
         let key = new.entry.key.clone();
-        if self.get(&key).is_some_and(|old| (old.entry.rank(), old.dot) > (new.entry.rank(), new.dot)) {
-            return self.retire(new.dot.origin, new.dot.number, new.dot.number);
+        if !self.get(&key).map_or_else(|| !self.is_obsolete(new.dot), |old| new.beats(old)) {
+            return self.retire(new.dot);
         }
         if let Some(old) = self.remove(&key) {
-            self.retire(old.origin, old.number, old.number);
+            self.retire(old);
         }
         self.edit(new.dot.origin, |ledger| ledger.keep(new.dot.number, key.clone()));
         self.tombstones.extend(new.entry.is_deleted().then(|| (new.entry.version, key.clone())));
+        self.keys ^= new.entry.key_hash();
         self.writes.insert(key, new);
         self.enforce_limits();
     }
 
-    /// Gives up the writes that a slice calls obsolete.
-    pub(super) fn apply(&mut self, slice: &Slice) {
-        let mut next = Some(slice.first);
-        for kept in &slice.kept {
-            if let Some(first) = next.filter(|first| first < kept) {
-                self.retire(slice.origin, first, kept - 1);
+    /// The writes of this node that a slice calls obsolete.
+    pub(super) fn disputed(&self, slice: &Slice) -> impl Iterator<Item = &Write> {
+        let kept = self.ledger(slice.origin).into_iter().flat_map(|it| it.kept(slice.first..=slice.last));
+        kept.filter(|(number, _)| slice.kept.binary_search(number).is_err())
+            .filter_map(|(_, key)| self.get(key))
+    }
+
+    /// Records the obsolete writes of a slice, except for those that this node has.
+    pub(super) fn adopt(&mut self, slice: &Slice) {
+        let mut spared = Vec::from_iter(self.disputed(slice).map(|it| it.dot.number));
+        spared.extend(&slice.kept);
+        spared.sort_unstable();
+        self.edit(slice.origin, |ledger| {
+            let mut next = Some(slice.first);
+            for number in spared {
+                if let Some(first) = next.filter(|first| *first < number) {
+                    ledger.retire(first, number - 1);
+                }
+                next = number.checked_add(1);
             }
-            next = kept.checked_add(1);
-        }
-        if let Some(first) = next.filter(|first| *first <= slice.last) {
-            self.retire(slice.origin, first, slice.last);
-        }
+            if let Some(first) = next.filter(|first| *first <= slice.last) {
+                ledger.retire(first, slice.last);
+            }
+        });
     }
 
     /// The values that have changed since the last call, and a tombstone for each one that is gone.
@@ -118,12 +143,12 @@ impl Store {
         })
     }
 
-    fn retire(&mut self, origin: Origin, first: u64, last: u64) {
-        let kept = self.ledgers.get(&origin).into_iter().flat_map(|it| it.kept(first..=last));
-        for key in Vec::from_iter(kept.map(|(_, key)| key.clone())) {
+    /// Records that a write is obsolete, and gives it up.
+    pub(super) fn retire(&mut self, dot: Dot) {
+        if let Some(key) = self.by_dot(dot).map(|it| it.entry.key.clone()) {
             self.remove(&key);
         }
-        self.edit(origin, |ledger| ledger.retire(first, last));
+        self.edit(dot.origin, |ledger| ledger.retire(dot.number, dot.number));
     }
 
     /// Removes the write of a key, without calling it obsolete.
@@ -132,6 +157,7 @@ impl Store {
         let shown = old.as_ref().map(|it| &it.entry).filter(|it| !it.is_deleted());
         self.changed.entry(key.clone()).or_insert_with(|| shown.cloned());
         let Write { dot, entry } = old?;
+        self.keys ^= entry.key_hash();
         self.tombstones.remove(&(entry.version, entry.key));
         self.edit(dot.origin, |ledger| ledger.forget(dot.number));
         Some(dot)
@@ -143,7 +169,7 @@ impl Store {
             && let Some((_, key)) = self.tombstones.first().cloned()
             && let Some(dot) = self.remove(&key)
         {
-            self.retire(dot.origin, dot.number, dot.number);
+            self.retire(dot);
         }
         // A deletion that makes room may be on its way, so the evicted write stays valid for others.
         if self.live() > 4 * MAX_KEYS

@@ -74,7 +74,11 @@ impl Gossip {
             (false, true) => self.send_entries(from, true, effects),
             // This tells a newcomer that it lacks nothing.
             (true, false) => {
-                self.send_values(from, vec![Values { fingerprint: values, ..Values::default() }], effects);
+                self.send_values(
+                    from,
+                    vec![Values { fingerprint: values, keys: self.values.keys(), ..Values::default() }],
+                    effects,
+                );
             }
             (false, false) => self.send_summary(from, false, effects),
         }

@@ -78,6 +78,11 @@ impl Entry {
         (self.version, self.set_by, &self.value)
     }
 
+    /// A hash of the key, or zero for a tombstone.
+    pub(super) fn key_hash(&self) -> u64 {
+        if self.is_deleted() { 0 } else { self.key.iter().copied().map(u64::from).fold(1, mix) }
+    }
+
     pub(super) fn encoded_len(&self) -> usize {
         2 + self.key.len() + 2 + self.value.len() + 16
     }
@@ -115,6 +120,10 @@ impl Dot {
 }
 
 impl Write {
+    pub(super) fn beats(&self, other: &Self) -> bool {
+        (self.entry.rank(), self.dot) > (other.entry.rank(), other.dot)
+    }
+
     pub(super) fn encoded_len(&self) -> usize {
         Dot::BYTES + self.entry.encoded_len()
     }

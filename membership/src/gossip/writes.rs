@@ -8,6 +8,7 @@ use core::time::Duration;
 use synod_traits::ids::NodeId;
 use synod_traits::time::Instant;
 
+use super::exchange::Items;
 use super::ledger::Ledger;
 use super::member::State;
 use super::message::{Body, Values};
@@ -58,9 +59,9 @@ impl Gossip {
     pub(super) fn broadcast_writes(&mut self, now: Instant, effects: &mut Out) {
         let Some(first) = self.first_unsent.take_if(|_| now >= self.next_writes) else { return };
         self.next_writes = now.plus(self.options.period / BROADCASTS_PER_PERIOD);
-        for page in self.own_writes(first) {
-            self.relay(&page, NodeId::new(0), NodeId::new(u64::MAX), effects);
-        }
+        let pages = self.own_writes(first);
+        pages.iter().for_each(|page| self.relay(page, NodeId::new(0), NodeId::new(u64::MAX), effects));
+        self.broadcast_to_release_7(&pages, effects);
     }
 
     /// The writes of this process from a number on, and which of them are obsolete.
@@ -69,7 +70,7 @@ impl Gossip {
         let writes = ledger.kept(first..=u64::MAX).filter_map(|(_, key)| self.values.get(key));
         let mut slices = ledger.slices(first);
         slices.retain(|it| it.last - it.first >= it.kept.len() as u64);
-        self.paginate(&Vec::from_iter(writes), &slices, &[])
+        self.paginate(&Items { writes: writes.cloned().collect(), slices, ..Items::default() })
     }
 
     /// Makes a message reach the members with the ids from `first` through `last`.

@@ -11,7 +11,8 @@ use super::ordering::start_two_newcomers;
 use super::restarts::{know, set};
 use super::{Rule, require};
 
-pub(super) const RULES: [Rule; 2] = [
+pub(super) const RULES: [Rule; 3] = [
+    ("a key stays although the value that replaces it is lost", a_lost_replacement),
     ("a deletion right after a start removes the old value", a_newcomer_deletes),
     ("owners that set their deleted key again have it after a partition", owners_set_again),
 ];
@@ -145,6 +146,30 @@ fn a_key_of_the_cut_off() -> Result<(), String> {
         group.know_the_same()?;
     }
     Ok(())
+}
+
+/// The last value is too long for the network, and ends with its writer. Node 2 has the one before, node 3 an older one, and node 4 none.
+fn a_lost_replacement() -> Result<(), String> {
+    let mut group = Group::new(3);
+    set(&mut group, 1, "older")?;
+    group.run(1);
+    group.divide(&[1, 2], &[3]);
+    set(&mut group, 1, "old")?;
+    group.run_for(Duration::from_millis(100));
+    group.datagram_bytes = Some(500);
+    done(group.command(1, Command::Set { key: "key".into(), value: vec![0; 512].into() }))?;
+    group.heal();
+    group.divide(&[2], &[3, 4]);
+    group.divide(&[3], &[4]);
+    group.start(4, 10, |_| {});
+    group.run(20);
+    group.crash(1);
+    group.heal();
+    group.divide(&[3], &[4]);
+    group.run(60);
+    know(&group, &[2, 3, 4], "old")?;
+    let deleted = group.news.iter().find(|it| matches!(&it.2, News::Value(entry) if entry.is_deleted()));
+    require(deleted.is_none(), || format!("nobody has deleted the key: {deleted:?}"))
 }
 
 /// Node 2 has the first and the third write of node 1, and node 3 only the second. Then the writer is gone.

@@ -155,7 +155,9 @@ fn a_lossy_join() -> Result<(), String> {
     // The values never arrive.
     fleet.group.datagram_bytes = Some(500);
     let id = fleet.add();
-    joins(&mut fleet, id, 2300, 0)
+    fleet.group.run(1);
+    require(!fleet.group.node(id).is_joined(), || "it has joined at once without values".to_owned())?;
+    joins(&mut fleet, id, 1300, 0)
 }
 
 fn a_join_through_an_empty_seed() -> Result<(), String> {

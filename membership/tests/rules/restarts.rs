@@ -139,7 +139,7 @@ fn stuck_newcomer() -> Result<Group, String> {
 
 fn a_sync_that_never_ends() -> Result<(), String> {
     let mut group = stuck_newcomer()?;
-    group.run(15);
+    group.run_for(Duration::from_millis(100));
     know(&group, &[1, 2, 3], "new")
 }
 

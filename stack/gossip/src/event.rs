@@ -25,6 +25,7 @@ pub enum Event {
     /// Another member has deleted this key, or it was evicted because several members had added too many keys concurrently.
     Deleted(Bytes),
     /// An instance with other keys or another group name has contacted this one, or was contacted by it. Both keep running, but apart.
+    /// An instance that only has encryption turned off is reported too, but stays a member.
     Mismatch(Mismatch),
 }
 

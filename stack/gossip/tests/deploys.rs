@@ -27,7 +27,8 @@ async fn over_tcp(id: u64, seeds: &[&Members]) -> Members {
     let (id, incarnation) = (NodeId::new(id), Incarnation::new(1));
     let options = TcpOptions::new(ClusterId(7), id, incarnation, (Ipv4Addr::LOCALHOST, 0).into());
     let network = TcpTransport::bind(options).await.unwrap();
-    let (mut options, peers) = (Options::new(id, Duration::from_secs(1), network.local_addr()), network.peers());
+    let (mut options, peers) =
+        (Options::new(id, Duration::from_secs(1), network.local_addr()), network.peers());
     options.period = PERIOD;
     for seed in seeds {
         options.seeds.push(NodeId::new(seed.id()));

@@ -33,12 +33,11 @@ macro_rules! faults_of_values_and {
 
         /// Lets the write win that arrives last.
         LastArrival = "last-arrival" breaks "a newcomer's write loses against a later one"
-            edit("gossip::store::insert", "(old.entry.rank(), old.dot) > (new.entry.rank(), new.dot)", "false");
+            edit("gossip::store::insert", "new.beats(old)", "true");
 
-        /// Lets the highest id win, even if its value is older.
-        HighestIdWins = "highest-id-wins" breaks "values reach everybody, and the newest wins"
-            edit("gossip::store::insert", "(old.entry.rank(), old.dot) > (new.entry.rank(), new.dot)",
-                "(old.entry.set_by, old.entry.version) > (new.entry.set_by, new.entry.version)");
+        /// Never replaces a value.
+        FirstArrival = "first-arrival" breaks "values reach everybody, and the newest wins"
+            edit("gossip::store::insert", "new.beats(old)", "false");
 
         /// Numbers its writes as its earlier process did.
         SameOrigin = "same-origin" breaks "a restarted member's writes aren't taken for those of its earlier process"
@@ -61,12 +60,26 @@ macro_rules! faults_of_values_and {
 
         /// Gives up a value only for a tombstone.
         OnlyTombstones = "only-tombstones" breaks "a deleted key doesn't come back after its tombstone is dropped"
-            edit("gossip::exchange::on_values", "self.values.apply(slice);", "");
+            edit("gossip::exchange::on_write", "answer.gone.push(write.dot)", "()");
 
-        /// Applies what it hears about the writes of one process to those of all.
-        SharedNumbers = "shared-numbers" breaks "a key that is set during a partition survives the other side's deletions"
-            edit("gossip::store::apply", "self.retire(slice.origin, first, kept - 1);",
-                "for origin in Vec::from_iter(self.ledgers.keys().copied()) { self.retire(origin, first, kept - 1); }");
+        /// Takes each write that it lacks for a deleted one, once it has many tombstones.
+        UnknownIsGone = "unknown-is-gone" breaks "a key that is set during a partition survives the other side's deletions"
+            edit("gossip::exchange::on_write", "self.values.insert(write.clone());",
+                "if self.values.iter().count() >= 1024 && !write.entry.is_deleted() { answer.gone.push(write.dot); return; }
+                self.values.insert(write.clone());");
+
+        /// Gives up a value before it has the one that replaces it.
+        RetireAtOnce = "retire-at-once" breaks "a key stays although the value that replaces it is lost"
+            edit("gossip::exchange::on_values", "answer.writes.extend(self.values.disputed(slice).cloned());",
+                "Vec::from_iter(self.values.disputed(slice).map(|it| it.dot)).into_iter().for_each(|it| self.values.retire(it));");
+
+        /// Adopts the obsolete writes of a key that it lacks, and so takes that key for deleted.
+        AnyKeys = "any-keys" breaks "a key stays although the value that replaces it is lost"
+            edit("gossip::exchange::on_values", "self.values.keys() == values.keys", "true");
+
+        /// Refuses an obsolete write although it has a worse one.
+        KeepWorse = "keep-worse" breaks "a key stays although the value that replaces it is lost"
+            edit("gossip::store::insert", "new.beats(old)", "new.beats(old) && !self.is_obsolete(new.dot)");
 
         /// Calls the writes obsolete that it has never had.
         SpanGaps = "span-gaps" breaks "a write that a node has missed isn't taken for obsolete"
@@ -117,7 +130,8 @@ macro_rules! faults_of_values_and {
 
         /// Offers a newcomer no values.
         NoOffer = "no-offer" breaks "a write of a lone node spreads at once, and later writes replace it"
-            edit("gossip::sync::on_digest", "self.send_summary(from, false, effects)", "()");
+            edit("gossip::sync::on_digest", "self.send_summary(from, false, effects)", "()")
+            edit("gossip::contact::compare", "self.compare_values(now, with, effects);", "");
 
         /// Offers its values to release 7 in a form that it drops.
         OnlyNewMembers = "only-new-members" breaks "values pass to and from a member of release 7"
@@ -137,7 +151,7 @@ macro_rules! faults_of_values_and {
         /// Hands over every value that it has.
         HandOverOldValues = "hand-over-old-values" breaks "a newcomer that leaves doesn't send old values back"
             edit("gossip::leaving::hand_over_values", "self.own_writes(0)",
-                "self.paginate(&Vec::from_iter(self.values.iter()), &[], &[])");
+                "self.paginate(&super::exchange::Items { writes: self.values.iter().cloned().collect(), ..Default::default() })");
 
         $($others)*
     } };
