@@ -47,6 +47,9 @@ fn main() -> Result<()> {
         }
         apply(criterion)
     })?;
+    for (nodes, bytes) in [(3, 100), (3, 500), (30, 100), (30, 500), (100, 100), (100, 500)] {
+        messages.push(changes(nodes, bytes)?);
+    }
     print(&summarize(&messages))
 }
 
@@ -63,6 +66,26 @@ fn quiet<N: Node>(
     ensure!(fleet.verdicts.is_empty(), "the group is not quiet");
     let rate = number(fleet.messages - messages) / number(nodes * (fleet.now() - start) / SECOND);
     Ok(Row::new("membership", name).with("nodes", nodes).figure("messages per node and second", rate, "1"))
+}
+
+/// Each second, one member changes one of 50 values. Returns the bytes that this adds for each other member, as a multiple of the value.
+fn changes(nodes: u64, bytes: u16) -> Result<Figure> {
+    const CHANGES: u8 = 200;
+    let mut fleet = settled::<Ours<true>>(nodes, 1)?;
+    let before = fleet.bytes;
+    fleet.run_until(fleet.now() + u64::from(CHANGES) * SECOND);
+    let (quiet, before) = (fleet.bytes - before, fleet.bytes);
+    for change in 0..CHANGES {
+        let (key, value) = (format!("key {}", change % 50), vec![change; bytes.into()]);
+        let writer = 1 + u64::from(change) % nodes;
+        fleet.call(writer, |node, now, out| node.set(now, key.into(), value.clone().into(), out));
+        fleet.run_until(fleet.now() + SECOND);
+        ensure!(fleet.nodes().all(|(_, node)| node.has(&value)), "change {change} hasn't reached all");
+    }
+    let payload = u64::from(CHANGES) * u64::from(bytes) * (nodes - 1);
+    let ratio = number((fleet.bytes - before).saturating_sub(quiet)) / number(payload);
+    let row = Row::new("membership, changes", OURS).with("nodes", nodes).with("value", u64::from(bytes));
+    Ok(row.figure("bytes per byte of a value", ratio, "1"))
 }
 
 /// A node hears again what it already knows about all members. Ours has to decode messages, while foca gets values.

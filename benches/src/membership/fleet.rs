@@ -176,9 +176,23 @@ impl<N: Node> Fleet<N> {
             }
             Event::Frame { from, bytes } => node.receive(now, from, bytes, &mut self.out),
         }
+        self.carry_out(id);
+    }
+
+    /// Calls a running node now.
+    pub fn call(&mut self, id: u64, call: impl FnOnce(&mut N, u64, &mut Out)) {
+        let (now, mut out) = (self.now, std::mem::take(&mut self.out));
+        if let Some(node) = self.slot(id).and_then(|slot| slot.node.as_mut()) {
+            call(node, now, &mut out);
+            self.out = out;
+            self.carry_out(id);
+        }
+    }
+
+    fn carry_out(&mut self, id: u64) {
+        let now = self.now;
         let wake_at = self.out.wake_at.max(now + 1);
-        let is_new = std::mem::replace(&mut slot.wake_at, wake_at) != wake_at;
-        if is_new {
+        if self.slot(id).is_some_and(|slot| std::mem::replace(&mut slot.wake_at, wake_at) != wake_at) {
             self.push(wake_at, id, Event::Wake);
         }
         self.send(id);

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_membership::gossip::{Change, Gossip, News, Options, Packet};
-use synod_transport::ids::{Incarnation, NodeId};
+use synod_membership::gossip::{Change, Command, Gossip, News, Options, Packet};
+use synod_transport::ids::{NodeId, Tag};
 use synod_transport::machine::{Effects, Event, Input, Machine as _, Message as _};
 use synod_transport::time::Instant;
 use synod_transport::wire::{Reader, Writer};
@@ -24,7 +24,7 @@ pub struct Ours<const LIFEGUARD: bool> {
 const SHORT_BYTES: usize = 50;
 
 impl<const LIFEGUARD: bool> Ours<LIFEGUARD> {
-    fn step(&mut self, now: u64, input: Input<'_, Packet, synod_membership::gossip::Command>, out: &mut Out) {
+    fn step(&mut self, now: u64, input: Input<'_, Packet, Command>, out: &mut Out) {
         let result = self.gossip.step(Instant::from_nanos(now), input, &mut self.effects);
         assert!(result.is_ok(), "{result:?}");
         out.wake_at = self.effects.wake_at.as_nanos();
@@ -45,6 +45,16 @@ impl<const LIFEGUARD: bool> Ours<LIFEGUARD> {
                 out.verdicts.push((member.id.get(), verdict));
             }
         }
+    }
+
+    /// Sets a shared value.
+    pub fn set(&mut self, now: u64, key: Bytes, value: Bytes, out: &mut Out) {
+        self.step(now, Input::Command { tag: Tag::new(1), command: Command::Set { key, value } }, out);
+    }
+
+    /// Whether the node has this shared value.
+    pub fn has(&self, value: &[u8]) -> bool {
+        self.gossip.values().any(|it| it.value == value)
     }
 
     /// A node that knows this many members, itself included, and the messages in which it passes that on.

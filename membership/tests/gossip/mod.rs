@@ -1,12 +1,15 @@
 //! Bugs that other gossip libraries had, and recorded messages.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
-use synod_membership::gossip::{Change, Command, Packet, State};
+use synod_membership::gossip::{Change, Command, Gossip, News, Options, Packet, State};
 use synod_transport::ids::NodeId;
 use synod_transport::machine::{Input, Message as _};
+use synod_transport::store::MemLogStore;
 use synod_transport::wire::Reader;
+use synod_transport::{Output, RawNode};
 
 use crate::rules::group::{Group, Said, encoded};
 
@@ -99,4 +102,27 @@ fn recorded_messages_keep_their_encoding_and_meaning() {
         expected.map(|(address, metadata, state)| (address.to_owned(), metadata.as_bytes(), state));
     assert_eq!(members.collect::<Vec<_>>(), expected);
     assert_eq!(node.values().count(), 1);
+}
+
+#[test]
+fn raw_nodes_share_a_value() {
+    let mut nodes = [1, 2].map(|id| {
+        let mut options = Options::new(NodeId::new(id), Duration::from_secs(1), ([10, 0, 0, 1], 7000).into());
+        options.seeds = vec![NodeId::new(1)];
+        (id, RawNode::with_machine(Gossip::new(options), MemLogStore::new()).unwrap())
+    });
+    nodes[0].1.command(Duration::ZERO, Command::Set { key: "key".into(), value: "value".into() }).unwrap();
+    let mut heard = Vec::new();
+    for (now, at) in (0..100).map(Duration::from_millis).zip([0, 1].into_iter().cycle()) {
+        let [(id, node), (other_id, other)] = nodes.get_disjoint_mut([at, 1 - at]).unwrap();
+        node.tick(now).unwrap();
+        while let Some(output) = node.next_output().unwrap() {
+            match output {
+                Output::Send { to, frame } if to == *other_id => other.receive(now, *id, frame).unwrap(),
+                Output::News { news: News::Value(entry), .. } => heard.push((*id, entry.value)),
+                _ => {}
+            }
+        }
+    }
+    assert_eq!(heard, [(2, "value".into())]);
 }

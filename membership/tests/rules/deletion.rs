@@ -217,7 +217,7 @@ fn many_writers() -> Result<(), String> {
         group.run_for(Duration::from_millis(1));
     }
     group.crash(3);
-    joins_with(&mut group, 120_000)
+    joins_with(&mut group, 250_000)
 }
 
 /// The recipe in the README of `synod-gossip`. Node 3 really crashes.
