@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use synod::groups::{GroupOptions, GroupSpec};
 use synod::transport::ceiling::KeeperOptions;
-use synod::transport::ids::{Incarnation, NodeId};
+use synod::transport::ids::NodeId;
 use synod::{DiskOptions, LockTable, MemoryStorage, Node, NodeOptions, Start, idgen};
 
 const PAGE: &str = include_str!("../../docs/defaults.md");

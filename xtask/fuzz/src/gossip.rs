@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_membership::gossip::{Command, Gossip, News, Options, Packet, State};
-use synod_transport::ids::{ClusterId, Incarnation, NodeId, Tag};
+use synod_transport::ids::{ClusterId, NodeId, Tag};
 use synod_transport::machine::{Effects, Event, Input, Machine as _, Message as _};
 use synod_transport::time::Instant;
 use synod_transport::wire::{Reader, Writer};

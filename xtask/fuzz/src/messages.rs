@@ -2,6 +2,7 @@
 //! everything it accepts must encode to the same bytes.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_membership::configuration::{Configuration, Member, Seat, StoreId};
@@ -9,7 +10,7 @@ use synod_membership::gossip::{Command, Gossip, Options, Packet};
 use synod_raft::Ballot;
 use synod_transport::host;
 use synod_transport::identity::{Header, Identity};
-use synod_transport::ids::{Incarnation, LogIndex, NodeId, Position, Tag, Term};
+use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term};
 use synod_transport::log::{Entry, EntryKind, Runs, Span};
 use synod_transport::machine::{self, Effects, Input, Machine as _, Message as _};
 use synod_transport::store::snapshot::Chunk;
