@@ -115,6 +115,8 @@ async fn a_recovery_keeps_an_old_or_corrupt_database(case: Case) {
 /// A cluster of five whose group is left with its replica on node 0. Also returns the rows.
 async fn with_a_lost_group(protocol: Protocol) -> (Site, String) {
     let mut site = Site::new(Case { protocol, group: Some("other") }).filled(3).await;
+    // From a full snapshot, a survivor could rebuild its database.
+    site.has_only_markers().await;
     site.insert(1).await;
     site.agree().await;
     let digest = site.digest().await;
@@ -160,7 +162,9 @@ async fn a_group_whose_survivor_has_lost_its_database_is_recovered_only_once_tha
     fs::rename(&directory, &intact).unwrap();
     site.start(0).await;
     let groups = site.hosts.remote(5).groups().with_timeout(PATIENCE);
-    println!("{}", groups.recover("other").await.unwrap_err());
+    let outcome = groups.recover("other").await;
+    let holders = Vec::from_iter((0..5).filter(|at| site.database(*at).is_some()));
+    assert!(outcome.is_err(), "the survivor has a {:?}, and {holders:?} have a database", site.stored(0));
     site.stop(0).await;
     fs::remove_dir_all(&directory).unwrap();
     fs::rename(&intact, &directory).unwrap();
