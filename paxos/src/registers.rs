@@ -48,9 +48,8 @@ pub use message::{Kind, Message};
 use message::{hard_state, load, numbers, save};
 use pace::{PING, Pace, Resend, TICK};
 use reconfiguration::Reconfiguration;
-use round::{Next, Round};
+use round::{Next, Round, Waiting};
 use view::{NEXT_VIEW, PREFIX, VIEW, View};
-use waiting::Waiting;
 
 use crate::single::{Acceptor, Proposal};
 

@@ -152,7 +152,11 @@ impl Uuid {
 #[macro_export]
 macro_rules! uuid {
     ($text:expr) => {
-        const { $crate::Uuid::from_literal($text).expect("not a UUID in its standard form") }
+        const {
+            let id = $crate::Uuid::from_literal($text);
+            assert!(id.is_some(), "not a UUID in its standard form");
+            if let Some(id) = id { id } else { $crate::Uuid::from_u128(0) }
+        }
     };
 }
 

@@ -1,5 +1,7 @@
 //! One change of a register, from the caller's request to its answer.
 
+use std::collections::{BTreeMap, VecDeque};
+
 use bytes::Bytes;
 use synod_traits::ids::{Ballot, NodeId, Tag, Term};
 use synod_traits::machine::Effects;
@@ -12,6 +14,14 @@ use super::message::{Kind, Message};
 use super::pace::{Resend, TICK};
 use super::view::View;
 use crate::single::{Choice, Promise, Proposal, choose};
+
+/// The commands that wait for a round.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Waiting {
+    /// The commands for each register, and when they arrived, oldest first. Invariant: no queue is empty.
+    pub(super) queues: BTreeMap<Bytes, VecDeque<(Tag, Change, Instant)>>,
+    pub(super) len: usize,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Round {

@@ -3,8 +3,6 @@
 //! A read can't join a running round, whose answers may be older than a write that ended before the read began. So all reads that wait share
 //! the next one.
 
-use std::collections::{BTreeMap, VecDeque};
-
 use bytes::Bytes;
 use synod_traits::ids::Tag;
 use synod_traits::machine::{Event, Refusal};
@@ -16,13 +14,6 @@ use super::{Change, EffectsOf, News, Registers};
 
 /// How many commands may wait on one node.
 const MAX_WAITING: usize = 4096;
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Waiting {
-    /// The commands for each register, and when they arrived, oldest first. Invariant: no queue is empty.
-    queues: BTreeMap<Bytes, VecDeque<(Tag, Change, Instant)>>,
-    len: usize,
-}
 
 impl<H: ConfigurationHistory + Clone + Eq> Registers<H> {
     /// Starts a caller's command, or queues it behind those of other callers.

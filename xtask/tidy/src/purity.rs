@@ -40,6 +40,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("idgen/src/machine/host.rs", "std::thread"),
     // With `fast-rng`, each thread buffers random bytes.
     ("idgen/src/random/stream.rs", "thread_local!"),
+    // Conversions, which read no clock.
+    ("clock/src/system_time.rs", "std::time::SystemTime"),
     // One-liners read the clock themselves, so that they don't need `synod-transport`.
     ("idgen/src/shared.rs", "SystemTime::now"),
     ("idgen/src/shared.rs", "std::time::SystemTime"),
