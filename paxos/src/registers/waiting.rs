@@ -10,6 +10,7 @@ use synod_traits::quorum::ConfigurationHistory;
 use synod_traits::time::Instant;
 
 use super::pace::SILENCE_TIMEOUT;
+use super::round::Waiting;
 use super::{Change, EffectsOf, News, Registers};
 
 /// How many commands may wait on one node.

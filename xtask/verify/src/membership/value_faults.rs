@@ -75,7 +75,8 @@ macro_rules! faults_of_values_and {
 
         /// Adopts the obsolete writes of a key that it lacks, and so takes that key for deleted.
         AnyKeys = "any-keys" breaks "a key stays although the value that replaces it is lost"
-            edit("gossip::exchange::on_values", "self.values.keys() == values.keys", "true");
+            edit("gossip::exchange::on_values", "answer.writes.extend(self.values.disputed(slice).cloned());",
+                "self.values.adopt(slice); answer.writes.extend(self.values.disputed(slice).cloned());");
 
         /// Refuses an obsolete write although it has a worse one.
         KeepWorse = "keep-worse" breaks "a key stays although the value that replaces it is lost"
