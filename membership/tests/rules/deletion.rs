@@ -172,7 +172,7 @@ fn a_lost_replacement() -> Result<(), String> {
     require(deleted.is_none(), || format!("nobody has deleted the key: {deleted:?}"))
 }
 
-/// Node 2 has the first and the third write of node 1, and node 3 only the second. Then the writer is gone.
+/// Node 2 has the first and the third write of node 1, and node 3 only the second. Then the writer is gone, and node 4 syncs with node 2.
 fn a_missed_write() -> Result<(), String> {
     let mut group = Group::new(3);
     for (key, misses) in [("a", 3), ("b", 2), ("c", 3)] {
@@ -186,8 +186,12 @@ fn a_missed_write() -> Result<(), String> {
     }
     group.crash(1);
     group.heal();
+    group.divide(&[3], &[2, 4]);
+    group.start(4, 10, |_| {});
+    group.run(2);
+    group.heal();
     group.run(20);
-    have(&group, &[2, 3], &["a", "b", "c"])
+    have(&group, &[2, 3, 4], &["a", "b", "c"])
 }
 
 /// Fails unless a newcomer gets the one value of node 1 with at most so many bytes.

@@ -104,9 +104,10 @@ macro_rules! faults_of_values_and {
 
         // How values spread.
 
-        /// Leaves its writes to the exchanges.
-        SilentWrites = "silent-writes" breaks "a write spreads although its node's sync never ends"
-            edit("gossip::writes::write", "self.first_unsent.get_or_insert(dot.number);", "");
+        /// Holds its writes back until it has joined.
+        HoldWrites = "hold-writes" breaks "a write spreads although its node's sync never ends"
+            edit("gossip::writes::write", "self.first_unsent.get_or_insert(dot.number);", "")
+            edit("gossip::exchange::on_values", "self.values.by_dot(*dot)", "self.values.by_dot(*dot).filter(|_| self.is_joined())");
 
         /// Doesn't pass a broadcast on.
         NoRelay = "no-relay" breaks "a change costs each member little more than its value"
@@ -115,7 +116,8 @@ macro_rules! faults_of_values_and {
         /// Passes on only its own writes.
         OnlyOwnWrites = "only-own-writes" breaks "the later write wins although its writer has left"
             edit("gossip::exchange::on_values", "self.values.by_dot(*dot)",
-                "self.values.by_dot(*dot).filter(|it| it.entry.set_by == self.options.id)");
+                "self.values.by_dot(*dot).filter(|it| it.entry.set_by == self.options.id)")
+            edit("gossip::exchange::on_write", "answer.writes.push(better.clone())", "()");
 
         /// Asks for the writes that it has, too.
         WantAll = "want-all" breaks "a lost change is repaired without the other values"
