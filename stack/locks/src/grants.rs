@@ -9,7 +9,7 @@ use synod_lease::table::{Acquire, Claim, Id, Operation, Refused};
 use tokio::time::sleep;
 
 use crate::error::LockError;
-use crate::holders::LockHolder;
+use crate::holders::{LockHolder, is_minimum_hold};
 use crate::list::LockPage;
 use crate::retry::{DEFAULT_TIMEOUT, Retry};
 
@@ -93,10 +93,16 @@ pub trait Grants: Send + Sync {
         if wanted.wait {
             return self.withdraw(wanted).await;
         }
-        match self.find(&wanted.name).await?.into_iter().find(|holder| holder.owner == wanted.owner) {
-            Some(holder) => self.ask(&wanted.name, Operation::Release(holder.id)).await,
-            None => Ok(Err(Refused::Ended)),
+        let Some(holder) = self.find(&wanted.name).await?.into_iter().find(|it| it.owner == wanted.owner)
+        else {
+            return Ok(Err(Refused::Ended));
+        };
+        let released = self.ask(&wanted.name, Operation::Release(holder.id)).await?;
+        // A grantor may keep minimum holds apart from its claims.
+        if released.is_err() && is_minimum_hold(&wanted.name, &wanted.owner) {
+            return Ok(self.revoke(&holder).await?.and(released));
         }
+        Ok(released)
     }
     /// Makes a claim that nobody renews or releases, for a minimum hold.
     async fn hold(&self, wanted: &Acquire) -> Answer<()> {
