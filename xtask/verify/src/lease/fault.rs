@@ -141,7 +141,7 @@ synod_plant::faults! {
 
     /// Grants locks at once after a restart.
     OpenAtOnce = "open-at-once" breaks "a restarted process waits for the leases of the previous one"
-        edit("local::with_clock", "now.plus(stored.longest)", "now");
+        edit("local::with_clock", "local.clock.monotonic().plus(stored.longest)", "now");
 
     /// Forgets the leases of an earlier process if this one grants nothing.
     ForgetOnExit = "forget-on-exit" breaks "only a process that returned all locks spares the next one the wait"
@@ -178,6 +178,10 @@ synod_plant::faults! {
     /// Takes a long lease for ended while it is valid.
     MissLongLease = "miss-long-lease" breaks "a long lease that has ended doesn't delay the next process"
         edit("local::much_shorter_wait", "0..self.table.slots()", "0..1");
+
+    /// Reads its record before each operation, although nobody else can write it.
+    AlwaysRead = "always-read" breaks "an exclusive store is read once a second"
+        edit("local::poll", "!self.store.is_exclusive()", "true");
 
     /// Shortens the stored wait as soon as a long lease has ended, and lengthens it for the next one.
     NoPause = "no-pause" breaks "jobs with two TTLs cost few writes"
