@@ -383,10 +383,12 @@ async fn settle(
         let (mut is_joined, limit) = (group.is_joined.subscribe(), group.election_timeout * VOTE_TIMEOUTS);
         let promoted = tokio::time::timeout(limit, async {
             drop(is_joined.wait_for(|is_joined| *is_joined).await);
-            // This changes nothing, and returns once the configuration is committed.
-            until_final(cluster, &Request::Promote { id: id.get() }, limit).await
+            // For a voter, the request changes nothing, and returns once the configuration is committed.
+            let promote = Request::Promote { id: id.get() };
+            group.members().votes(id)
+                && matches!(until_final(cluster, &promote, limit).await, Response::Done(_))
         });
-        if !matches!(promoted.await, Ok(Response::Done(_))) {
+        if promoted.await != Ok(true) {
             tracing::warn!("node {id} has no vote yet, and keeps asking for one");
         }
     }

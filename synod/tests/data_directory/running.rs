@@ -9,7 +9,7 @@ use synod_kit::until_async;
 use super::harm::last_group;
 use super::hosts::Replicas;
 use super::soon;
-use crate::support::{PROTOCOLS, Texts, assert_says, files, flip, simulate_with, undisturbed};
+use crate::support::{PROTOCOLS, Texts, assert_says, files, flip, pass, simulate_with, undisturbed};
 
 /// Only one node has the writes that another one needs, and no scrub finds its damage.
 async fn a_follower_catches_up(protocol: Protocol, options: fn(&mut NodeOptions), is_in_log: bool) {
@@ -213,5 +213,24 @@ async fn writes_need_a_quorum_with_room_and_everything_else_goes_on() {
 
         disks.iter().for_each(|disk| disk.set_full(false));
         until_async(async || write().await == Ok(1)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_joining_node_stays_a_learner_until_its_disk_has_room() {
+    for protocol in PROTOCOLS {
+        let mut cluster = simulate_with::<Texts>(2, move |it| it.protocol = protocol).await;
+        cluster.node(0).admin().remove(2).await.unwrap();
+        cluster.wipe(1);
+        cluster.storage(1).set_full(true);
+        cluster.restart(1).await.unwrap();
+        let id = cluster.node(1).identity().id;
+
+        pass(Duration::from_secs(5)).await;
+        assert!(!cluster.node(0).members().votes(id), "{protocol:?}");
+        cluster.node(0).call(&"text".to_owned()).await.unwrap();
+
+        cluster.storage(1).set_full(false);
+        until_async(async || cluster.node(0).members().votes(id)).await;
     }
 }
