@@ -15,7 +15,7 @@
 //!
 //! | longer ids | |
 //! |---|---|
-//! | [`uuid`] | UUID versions 1 to 8 (RFC 9562) |
+//! | [`uuid`](mod@uuid) | UUID versions 1 to 8 (RFC 9562) |
 //! | [`ulid`] | ULID: 26 characters, sorted by millisecond |
 //! | [`ksuid`] | KSUID: 27 characters, sorted by second |
 //! | [`random`] | unpredictable random bits, which differ between copies of a process |
