@@ -130,6 +130,15 @@ impl StoredClaims {
         &self.table
     }
 
+    /// The part of this record that has the locks with these names. Ids stay valid in it, and tokens go on growing.
+    #[must_use]
+    pub fn filter(&self, keeps: impl Fn(&str) -> bool) -> Self {
+        let mut part = self.clone();
+        part.table.retain(keeps);
+        part.forget_ended();
+        part
+    }
+
     /// Whether a claim's TTL is over by the store's wall clock. That clock may be wrong, so this is no proof.
     pub fn seems_over(&self, id: Id, now: Moment) -> bool {
         self.table.get(id).is_none_or(|entry| self.age(id, now) >= entry.ttl())
@@ -205,6 +214,12 @@ impl StoredClaims {
         self.index = index;
         let note = Note { renewed_at: now.store.saturating_add(now.uncertainty), is_doubtful: false };
         self.notes.extend(changed.into_iter().map(|slot| (slot, note)));
+        self.forget_ended();
+    }
+
+    /// Keeps the record as small as its claims, however many it once had.
+    fn forget_ended(&mut self) {
+        self.table.shrink();
         self.notes.retain(|slot, _| self.table.entry(*slot).is_some());
     }
 }
@@ -239,7 +254,7 @@ impl Seen {
 }
 
 /// What one client knows about one record.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Observer {
     /// The current epoch, and since when this client knows it.
     epoch: Option<(Duration, Reading)>,

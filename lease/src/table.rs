@@ -295,6 +295,22 @@ impl Table {
         self.entries.end()
     }
 
+    /// Removes all claims on the other names.
+    pub(crate) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
+        let others = self.queues.iter().filter(|(name, _)| !keeps(name)).map(|(name, _)| Arc::clone(name));
+        for name in Vec::from_iter(others) {
+            for slot in Vec::from_iter(self.claims(&name).map(|(id, _)| id.slot)) {
+                self.entries.remove(slot);
+            }
+            self.queues.remove(&name);
+        }
+    }
+
+    /// Drops the free slots at the end. That changes which slots later claims get, so replicas of a table never do it.
+    pub(crate) fn shrink(&mut self) {
+        self.entries.shrink();
+    }
+
     fn find_mut(&mut self, id: Id) -> Result<&mut Entry, Refused> {
         self.entries.get_mut(id.slot).filter(|entry| entry.claimed == id.claimed).ok_or(Refused::Ended)
     }

@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 
 const TTL: Duration = Duration::from_secs(15);
 const AT_ONCE: u32 = 2000;
+const OTHERS: u32 = 20_000;
 
 enum Database {
     Redis(String),
@@ -71,6 +72,12 @@ async fn main() -> Result<()> {
         let row = |bench| Row::new(bench, database.name());
         print(&[row("one lock, 200 waiters").figure("grants", contend(&database, time).await?, "1/s")])?;
         print(&[row("2000 locks at once").figure("time", at_once(&database).await?, "ms")])?;
+        if let Database::Redis(url) = &database {
+            let others = if is_quick { AT_ONCE } else { OTHERS };
+            for (bench, others) in [("a lock alone", 0), ("a lock beside 20,000", others)] {
+                print(&[row(bench).figure("traffic", traffic(url, others).await?, "B")])?;
+            }
+        }
     }
     Ok(())
 }
@@ -116,6 +123,37 @@ async fn contend(database: &Database, time: Duration) -> Result<f64> {
     }
     tasks.join_all().await.into_iter().collect::<Result<()>>()?;
     Ok(f64::from(grants.load(Ordering::Relaxed)) / time.as_secs_f64())
+}
+
+/// The bytes that Redis receives and sends for locking and releasing a new name, while another client holds so many locks.
+async fn traffic(url: &str, others: u32) -> Result<f64> {
+    const NAMES: u32 = 1000;
+    // Nothing is renewed during the measurement.
+    const LONG: Duration = Duration::from_secs(600);
+    let (mut server, key) = (redis::Client::open(url)?.get_connection()?, format!("traffic/{others}"));
+    let mut info = |field: &str| -> Result<String> {
+        let info: redis::InfoDict = redis::cmd("INFO").query(&mut server)?;
+        info.get(field).with_context(|| format!("Redis reports no {field}"))
+    };
+    redis::Cmd::hset(&key, "new", info("run_id")?).exec(&mut redis::Client::open(url)?)?;
+    let connect =
+        async || anyhow::Ok(Locks::on(Redis::builder().key(&key).max_ttl(LONG).connect(url).await?));
+    let (holder, locks) = (connect().await?.with_ttl(LONG), connect().await?);
+    let mut held = Vec::new();
+    for number in 0..others {
+        held.push(holder.try_lock(&format!("job/{number}")).await?);
+    }
+    let mut bytes = || {
+        anyhow::Ok(
+            info("total_net_input_bytes")?.parse::<f64>()?
+                + info("total_net_output_bytes")?.parse::<f64>()?,
+        )
+    };
+    let before = bytes()?;
+    for number in 0..NAMES {
+        locks.try_lock(&format!("order/{number}")).await?.release().await;
+    }
+    Ok((bytes()? - before) / f64::from(NAMES))
 }
 
 /// The milliseconds until one client has all locks.

@@ -71,6 +71,20 @@ impl<T: Clone> Slots<T> {
         Some(element)
     }
 
+    /// Drops the empty elements at the end.
+    pub(super) fn shrink(&mut self) {
+        let before = self.end();
+        while self.elements.last().is_some_and(Option::is_none) {
+            self.elements.pop();
+        }
+        let end = self.end();
+        if end < before {
+            for slot in core::mem::take(&mut self.free).iter().filter(|slot| **slot < end) {
+                self.free.push(*slot);
+            }
+        }
+    }
+
     /// The number of elements.
     pub(super) fn len(&self) -> usize {
         self.elements.len() - self.free.len()

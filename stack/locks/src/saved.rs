@@ -30,6 +30,20 @@ impl SavedValues {
         self.0.get(name).map(|saved| saved.by)
     }
 
+    #[cfg(feature = "store")]
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(name, _)| name.as_str())
+    }
+
+    #[cfg(feature = "store")]
+    pub(crate) fn filter(&self, keeps: impl Fn(&str) -> bool) -> Self {
+        let mut kept = Self::default();
+        for (name, saved) in self.0.iter().filter(|(name, _)| keeps(name)) {
+            kept.0.insert(name.clone(), saved.clone());
+        }
+        kept
+    }
+
     /// Drops the deleted values that no late request can bring back, because their author has lost the lock.
     #[cfg(feature = "store")]
     pub(crate) fn forget_deleted(&mut self, table: &Table) {

@@ -16,8 +16,10 @@ mod queues;
 #[cfg(feature = "redis")]
 mod redis;
 mod request;
+mod routes;
 mod shard;
 mod shards;
+mod split;
 
 pub use conformance::conformance;
 pub use interface::{LockStore, Stored};
@@ -25,3 +27,4 @@ pub use interface::{LockStore, Stored};
 pub use postgres::{Postgres, PostgresBuilder};
 #[cfg(feature = "redis")]
 pub use redis::{Redis, RedisBuilder};
+pub use split::Subkeys;

@@ -113,7 +113,7 @@ async fn clients_of_each_release_find_the_same_chosen_schema() {
     }
 }
 
-fn old_client(commit: &str, url: &str) -> Piped {
+pub(crate) fn old_client(commit: &str, url: &str) -> Piped {
     let build = concat!(env!("CARGO_MANIFEST_DIR"), "/release/build.sh");
     let program = block_in_place(|| output(Command::new(build).arg(commit))).unwrap();
     Piped::start(Command::new(program.trim()).arg(url)).unwrap()

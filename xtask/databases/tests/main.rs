@@ -23,6 +23,7 @@ mod server;
 mod settings;
 mod sizes;
 mod sleep;
+mod splits;
 mod tls;
 
 /// Makes two tests of each of these functions, which take the kind of server.

@@ -15,6 +15,12 @@ pub(super) fn key_of(name: &str) -> u8 {
     key
 }
 
+/// The subkey of a lock whose key is [split](super::split). This is part of the format too.
+pub(super) fn subkey_of(name: &str) -> u8 {
+    let [_, subkey, ..] = crc32c::crc32c(name.as_bytes()).to_le_bytes();
+    subkey
+}
+
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Contents {
     pub(super) record: StoredClaims,
@@ -32,6 +38,10 @@ impl Contents {
             rest.is_empty().then_some(contents)
         };
         decode().ok_or_else(|| LockError::Unreadable(format!("the store's value for key {key}")))
+    }
+
+    pub(super) fn filter(&self, keeps: impl Fn(&str) -> bool) -> Self {
+        Self { record: self.record.filter(&keeps), saved: self.saved.filter(&keeps) }
     }
 
     pub(super) fn encode(&mut self) -> Result<Vec<u8>, LockError> {

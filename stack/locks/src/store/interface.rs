@@ -1,5 +1,6 @@
 //! What locks need from a database.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -7,6 +8,7 @@ use synod_lease::cas::Moment;
 use tokio::time::timeout;
 
 use super::limits::LOCK_SIZE;
+use super::split::Subkeys;
 use crate::clock;
 use crate::error::LockError;
 
@@ -70,6 +72,11 @@ pub trait LockStore: Send + Sync + 'static {
     async fn check_durability(&self) -> Result<(), LockError> {
         Ok(())
     }
+
+    /// Where the locks of a crowded key go. A store that wraps `Redis` must forward this call.
+    fn subkeys(&self, _key: u8) -> Option<Arc<dyn Subkeys>> {
+        None
+    }
 }
 
 /// The result of a read.
@@ -84,13 +91,15 @@ pub struct Stored {
     pub now: Duration,
     /// When the earliest epoch began from which only clean shutdowns lead to the current one, if the store knows that.
     pub(super) origin: Option<Duration>,
+    /// Whether the key may be split.
+    pub(super) may_split: bool,
 }
 
 impl Stored {
     /// `epoch` is the time since which the store has lost no acknowledged write, by the same clock as `now`. All clients must see the same
     /// epoch. A store that never loses writes passes zero. A store without a clock passes the client's time as `now`.
     pub fn new(value: Option<Vec<u8>>, epoch: Duration, now: Duration) -> Self {
-        Self { value, epoch, now, origin: None }
+        Self { value, epoch, now, origin: None, may_split: false }
     }
 
     /// The moment of this read, which has just ended.

@@ -1,16 +1,36 @@
 -- An operation on one field of the hash KEYS[1]. The arguments are the operation, the field and the client's id, followed by
 --
 --     read
---     swap      the epoch, the old value, the new value, the client's longest TTL
+--     swap      the epoch, the old value, the new value, the client's longest TTL, and further fields with their values
 --     reserve   since when the client has been losing swaps, the duration
 --
--- Returns a status, the epoch, the time, the value, whether the server is part of a cluster, and `max_ttl`. Times are in microseconds, and a missing
--- value is empty. A reservation is the field `reserved:FIELD`, with its `since`, its end and its client. The field `max_ttl`
--- has the longest TTL of all clients. The field `new` has the `run_id` of a server that an operator has set up as new.
+-- Returns a status, the epoch, the time, the values, whether the server is part of a cluster, `max_ttl`, and whether the key may be split.
+-- Times are in microseconds, and a missing old value is empty. The hash has these fields:
+--
+--     KEY              the value of a key, or its marker if it is split (see `split.rs`)
+--     KEY.SUBKEY       the value of a subkey. A read of `KEY.*` returns all of them
+--     reserved:FIELD   a reservation, with its `since`, its end and its client
+--     server, epoch    the server that has begun the epoch, and when
+--     max_ttl          the longest TTL of all clients
+--     new              the `run_id` of a server that an operator has set up as new
+--     split            `yes` if keys may be split. In a hash that release 7 has created, only an operator sets that
 local operation, key, client = ARGV[1], ARGV[2], ARGV[3]
 
 local function status(name)
-  return { name, 0, 0, '', 0, '' }
+  return { name, 0, 0, {}, 0, '', 0 }
+end
+
+local function subkey_values(parent)
+  local fields, values = {}, {}
+  for number = 0, 255 do
+    table.insert(fields, parent .. '.' .. number)
+  end
+  for _, value in ipairs(redis.call('HMGET', KEYS[1], unpack(fields))) do
+    if value then
+      table.insert(values, value)
+    end
+  end
+  return values
 end
 
 local function field(section, name)
@@ -38,8 +58,14 @@ end
 -- This id changes with each promotion and each restart, and when the hash moves to another node.
 local history = field(replication, 'master_replid') or ''
 local reserved = 'reserved:' .. key
-local known, epoch, max_ttl, value, reservation = unpack(redis.call('HMGET', KEYS[1], 'server', 'epoch', 'max_ttl', key, reserved))
-value = value or ''
+local parent = string.match(key, '^(%d+)%.')
+local known, epoch, max_ttl, split, value, reservation, marker =
+  unpack(redis.call('HMGET', KEYS[1], 'server', 'epoch', 'max_ttl', 'split', key, reserved, parent or 'split'))
+local is_split = parent and marker and string.byte(marker) == 2
+if parent then
+  -- No swap expects a marker, so none succeeds on a subkey whose key isn't split.
+  value = is_split and (value or string.sub(marker, 2)) or '\2'
+end
 
 -- Since when another client with a reservation has been losing. One that ends over a second ahead is from before a step of the clock.
 local function rival()
@@ -61,18 +87,18 @@ if operation == 'swap' then
   local id = known or ''
   local is_known = history ~= '' and string.sub(id, -#history) == history
     or id == (field(redis.call('INFO', 'server'), 'run_id') or '') .. history
-  if not is_known or epoch ~= ARGV[4] or value ~= ARGV[5] or rival() then
+  if not is_known or epoch ~= ARGV[4] or (value or '') ~= ARGV[5] or rival() then
     return status('conflict')
   end
   if not max_ttl then
     set('max_ttl', ARGV[7])
   elseif max_ttl ~= ARGV[7] then
-    return { 'max_ttl', 0, 0, '', 0, max_ttl }
+    return { 'max_ttl', 0, 0, {}, 0, max_ttl, 0 }
   end
   if reservation and reservation ~= '' then
     set(reserved, '')
   end
-  set(key, ARGV[6])
+  set(key, ARGV[6], unpack(ARGV, 8))
   return status('swapped')
 end
 
@@ -94,7 +120,11 @@ if known ~= id then
   local is_new = set_up and string.find(set_up, run, 1, true)
   -- No TTL and lock delay add up to more than 60 days.
   epoch = string.format('%.0f', is_new and now - 60 * 86400 * 1000000 or now)
-  set('server', id, 'epoch', epoch)
+  set('server', id, 'epoch', epoch, 'split', split or known and 'no' or 'yes')
 end
 local is_cluster = field(redis.call('INFO', 'cluster'), 'cluster_enabled') == '1'
-return { 'read', epoch, now, value, is_cluster and 1 or 0, max_ttl or '' }
+local values = { value or nil }
+if parent and key == parent .. '.*' then
+  values = is_split and subkey_values(parent) or { marker or nil }
+end
+return { 'read', epoch, now, values, is_cluster and 1 or 0, max_ttl or '', not parent and split == 'yes' and 1 or 0 }

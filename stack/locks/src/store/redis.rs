@@ -6,6 +6,7 @@ mod nodes;
 mod url;
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,6 +18,7 @@ use redis::{
 use super::connection::{CAPACITY, Call, from_micros, to_micros};
 use super::interface::{DEFAULT_MAX_TTL, LockStore, Stored, in_time};
 use super::max_ttl::{self, MaxTtl};
+use super::split::Subkeys;
 use crate::environment::Environment;
 use crate::error::LockError;
 use errors::{check, failure};
@@ -26,14 +28,21 @@ const DEFAULT_KEY: &str = "synod:locks";
 /// How many redirections of a cluster one call follows.
 const MAX_REDIRECTIONS: usize = 5;
 
-/// The script's status, the epoch, the time, the value, whether the server is part of a cluster, and the recorded `max_ttl`.
-type Reply = (String, i64, i64, Vec<u8>, bool, String);
+/// The script's status, the epoch, the time, the values, whether the server is part of a cluster, the recorded `max_ttl`, and whether the
+/// key may be split.
+type Reply = (String, i64, i64, Vec<Vec<u8>>, bool, String, bool);
 
 /// A [`LockStore`] in Redis 6 or later, or in Valkey, also in cluster mode. It uses one connection, and reconnects by itself.
 ///
 /// As after a restart, requests wait for [`max_ttl`](RedisBuilder::max_ttl) after Redis changes its replication id, as when its first
 /// replica attaches, and after the locks have moved within a Redis Cluster.
 pub struct Redis {
+    hash: Arc<Hash>,
+    /// The key whose subkeys this store has.
+    parent: Option<u8>,
+}
+
+struct Hash {
     nodes: Nodes,
     /// The Lua script, which checks the server's role and identity in the same atomic step as each read and write.
     script: Script,
@@ -85,16 +94,41 @@ impl Redis {
         Self::builder().connect_with_client(client).await
     }
 
+    fn field(&self, key: impl fmt::Display) -> String {
+        self.parent.map_or_else(|| key.to_string(), |parent| format!("{parent}.{key}"))
+    }
+}
+
+impl Hash {
+    async fn read(&self, field: &str) -> Result<(Stored, Vec<Vec<u8>>), LockError> {
+        let (_, epoch, now, values, _, recorded, may_split) = self.run(&self.command("read", field)).await?;
+        self.max_ttl.note(from_micros(epoch)?, Some(recorded.as_str()).filter(|it| !it.is_empty()));
+        Ok((Stored { may_split, ..Stored::new(None, from_micros(epoch)?, from_micros(now)?) }, values))
+    }
+
+    /// Sets `field` and the `others` together.
+    async fn swap(
+        &self,
+        field: &str,
+        read: &Stored,
+        value: &[u8],
+        others: &[(String, &Vec<u8>)],
+    ) -> Result<bool, LockError> {
+        self.max_ttl.check()?;
+        let mut command = self.command("swap", field);
+        command.arg(to_micros(read.epoch)).arg(read.value.as_deref().unwrap_or_default()).arg(value);
+        let (status, .., recorded, _) =
+            self.run(command.arg(to_micros(self.max_ttl.own)).arg(others)).await?;
+        if status == "max_ttl" {
+            return Err(self.max_ttl.conflict(max_ttl::parse(&recorded)));
+        }
+        Ok(status == "swapped")
+    }
+
     /// A call of the script, to which the caller adds the operation's arguments.
-    fn command(&self, operation: &str, key: u8) -> Cmd {
+    fn command(&self, operation: &str, field: &str) -> Cmd {
         let mut command = redis::cmd("EVALSHA");
-        command
-            .arg(self.script.get_hash())
-            .arg(1)
-            .arg(&self.key)
-            .arg(operation)
-            .arg(key.to_string())
-            .arg(self.id);
+        command.arg(self.script.get_hash()).arg(1).arg(&self.key).arg(operation).arg(field).arg(self.id);
         command
     }
 
@@ -126,7 +160,7 @@ impl Redis {
         let answer = match reply {
             Ok(reply) => {
                 check(&reply.0)?;
-                if let (_, epoch, _, _, true, _) = reply {
+                if let (_, epoch, _, _, true, ..) = reply {
                     self.nodes.served(node, epoch).await?;
                 }
                 Answer::Reply(reply)
@@ -207,7 +241,7 @@ impl RedisBuilder {
             drop(rustls::crypto::ring::default_provider().install_default());
         }
         let (nodes, id) = (Nodes::new(client.clone(), key.clone()), Environment::default().random()?);
-        let store = Redis {
+        let hash = Hash {
             nodes,
             script: Script::new(include_str!("redis.lua")),
             max_ttl: MaxTtl::new(self.max_ttl.unwrap_or(DEFAULT_MAX_TTL), format!("HDEL {key} max_ttl")),
@@ -215,33 +249,25 @@ impl RedisBuilder {
             id,
             assumes_durable: self.assumes_durable,
         };
-        in_time(store.read(0)).await?;
-        Ok(store)
+        in_time(hash.read("0")).await?;
+        Ok(Redis { hash: Arc::new(hash), parent: None })
     }
 }
 
 #[async_trait]
 impl LockStore for Redis {
     async fn read(&self, key: u8) -> Result<Stored, LockError> {
-        let (_, epoch, now, value, _, recorded) = self.run(&self.command("read", key)).await?;
-        self.max_ttl.note(from_micros(epoch)?, Some(recorded.as_str()).filter(|it| !it.is_empty()));
-        Ok(Stored::new(Some(value).filter(|value| !value.is_empty()), from_micros(epoch)?, from_micros(now)?))
+        let (stored, mut values) = self.hash.read(&self.field(key)).await?;
+        Ok(Stored { value: values.pop().filter(|value| !value.is_empty()), ..stored })
     }
 
     async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError> {
-        self.max_ttl.check()?;
-        let mut command = self.command("swap", key);
-        command.arg(to_micros(read.epoch)).arg(read.value.as_deref().unwrap_or_default()).arg(value);
-        let (status, .., recorded) = self.run(command.arg(to_micros(self.max_ttl.own))).await?;
-        if status == "max_ttl" {
-            return Err(self.max_ttl.conflict(max_ttl::parse(&recorded)));
-        }
-        Ok(status == "swapped")
+        self.hash.swap(&self.field(key), read, value, &[]).await
     }
 
     async fn reserve(&self, key: u8, since: Duration, duration: Duration) -> Result<(), LockError> {
-        let mut command = self.command("reserve", key);
-        self.run(command.arg(to_micros(since)).arg(to_micros(duration))).await.map(drop)
+        let mut command = self.hash.command("reserve", &self.field(key));
+        self.hash.run(command.arg(to_micros(since)).arg(to_micros(duration))).await.map(drop)
     }
 
     fn capacity(&self) -> usize {
@@ -249,19 +275,42 @@ impl LockStore for Redis {
     }
 
     fn max_ttl(&self) -> Duration {
-        self.max_ttl.own
+        self.hash.max_ttl.own
     }
 
     async fn check_durability(&self) -> Result<(), LockError> {
-        if self.assumes_durable {
+        if self.hash.assumes_durable {
             return Ok(());
         }
         // In a cluster, this leads the connection to the node that has the locks.
         self.read(0).await?;
-        let call = self.nodes.owner.call().await?;
-        let objection = durability::objection(&mut call.client().connection.clone(), &self.key).await?;
+        let call = self.hash.nodes.owner.call().await?;
+        let objection = durability::objection(&mut call.client().connection.clone(), &self.hash.key).await?;
         call.succeeded();
         objection.map_or(Ok(()), |why| Err(LockError::Unusable(why)))
+    }
+
+    fn subkeys(&self, key: u8) -> Option<Arc<dyn Subkeys>> {
+        Some(Arc::new(Self { hash: Arc::clone(&self.hash), parent: Some(key) }))
+    }
+}
+
+#[async_trait]
+impl Subkeys for Redis {
+    async fn create(
+        &self,
+        key: u8,
+        read: &Stored,
+        marker: &[u8],
+        values: &[(u8, Vec<u8>)],
+    ) -> Result<bool, LockError> {
+        let values = Vec::from_iter(values.iter().map(|(subkey, value)| (self.field(subkey), value)));
+        self.hash.swap(&key.to_string(), read, marker, &values).await
+    }
+
+    async fn read_all(&self) -> Result<Vec<Stored>, LockError> {
+        let (stored, values) = self.hash.read(&self.field('*')).await?;
+        Ok(values.into_iter().map(|value| Stored { value: Some(value), ..stored.clone() }).collect())
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) type Outcome = Result<Option<Claim>, CasError>;
 /// The outcomes of a batch, and what must be stored before they hold.
 pub(super) struct Plan {
     pub(super) outcomes: Vec<Outcome>,
-    pub(super) record: StoredClaims,
+    pub(super) contents: Contents,
     pub(super) value: Option<Vec<u8>>,
 }
 
@@ -75,7 +75,7 @@ pub(super) fn plan(observer: &mut Observer, basis: Basis<'_>, batch: &[&Request]
     }
     // Write even after a refusal if other leases have changed, because a lock delay begins only when the expiry is stored.
     let value = (has_saved || contents.record != before).then(|| contents.encode()).transpose()?;
-    Ok(Plan { outcomes, record: contents.record, value })
+    Ok(Plan { outcomes, contents, value })
 }
 
 impl Request {

@@ -19,9 +19,11 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
+use super::contents::Contents;
 use super::interface::{LockStore, MAX_RESERVATION, Stored, in_time};
 use super::queues::Queues;
 use super::request::{Action, Basis, Outcome, Request, plan};
+use super::split::{has_moved, is_crowded, split};
 use crate::clock;
 use crate::environment::Environment;
 use crate::error::LockError;
@@ -43,8 +45,8 @@ const GUESS_ERROR: Duration = Duration::from_millis(10);
 const GUESS_SIZE: usize = 4096;
 
 pub(super) struct Shard {
-    key: u8,
-    store: Arc<dyn LockStore>,
+    pub(super) key: u8,
+    pub(super) store: Arc<dyn LockStore>,
     inbox: Mutex<Inbox>,
     known: Mutex<Known>,
     /// Notified when a waiting claim has moved.
@@ -61,13 +63,22 @@ struct Inbox {
 
 struct Pending {
     request: Arc<Request>,
-    answer: oneshot::Sender<Result<Outcome, LockError>>,
+    answer: oneshot::Sender<Result<Option<Outcome>, LockError>>,
+}
+
+enum Attempt {
+    Done(Vec<Outcome>),
+    /// The batch must start again.
+    Again,
+    /// The locks are in another shard now.
+    Moved,
 }
 
 #[derive(Default)]
 struct Known {
     observer: Observer,
     queues: Queues,
+    has_claims: bool,
     /// If nobody else has written since, a batch needs one round trip instead of two.
     guess: Option<Guess>,
 }
@@ -100,7 +111,22 @@ impl Shard {
         Self { key, store, inbox, known, moved: Notify::new(), stalled: Notify::new() }
     }
 
-    pub(super) async fn execute(self: &Arc<Self>, request: &Arc<Request>) -> Result<Outcome, LockError> {
+    /// A shard that goes on with what this one knows of the leases.
+    pub(super) fn for_subkey(&self, subkey: u8, store: Arc<dyn LockStore>) -> Self {
+        let known = Known { observer: lock(&self.known).observer.clone(), ..Known::default() };
+        Self { known: Mutex::new(known), ..Self::new(subkey, store) }
+    }
+
+    /// Whether the record had claims when it was last seen.
+    pub(super) fn has_claims(&self) -> bool {
+        lock(&self.known).has_claims
+    }
+
+    /// Returns `None` if the lock has moved to another shard.
+    pub(super) async fn execute(
+        self: &Arc<Self>,
+        request: &Arc<Request>,
+    ) -> Result<Option<Outcome>, LockError> {
         let (answer, answered) = oneshot::channel();
         let has_task = {
             let mut inbox = lock(&self.inbox);
@@ -119,12 +145,11 @@ impl Shard {
         known.queues.pause(id).filter(|_| !known.observer.is_due(id, clock::read()))
     }
 
-    /// Returns the outcomes, or `None` if the batch must start again.
     async fn attempt(
         &self,
         batch: &[&Request],
         conflicts: &mut Option<Conflicts>,
-    ) -> Result<Option<Vec<Outcome>>, LockError> {
+    ) -> Result<Attempt, LockError> {
         if let Some(conflicts) = *conflicts {
             self.give_way(conflicts).await?;
         }
@@ -136,20 +161,22 @@ impl Shard {
             Some(guess) => guess.read,
             None => self.read().await?,
         };
+        if has_moved(&read.stored) {
+            return Ok(Attempt::Moved);
+        }
         let now = guessed.unwrap_or(read.moment).with_max_ttl(self.store.max_ttl());
         let basis = Basis { key: self.key, stored: &read.stored, now, capacity: self.store.capacity() };
         let plan = plan(&mut lock(&self.known).observer, basis, batch)?;
         let has_written = match plan.value {
             // Only a swap confirms a guess.
-            None if guessed.is_some() => return Ok(None),
+            None if guessed.is_some() => return Ok(Attempt::Again),
             None => false,
             Some(value) => {
-                if !in_time(self.store.compare_and_swap(self.key, &read.stored, &value)).await? {
+                if !in_time(self.write(&mut read.stored, value, &plan.contents)).await? {
                     let first = Conflicts { count: 0, since: now.store, round_trip: read.duration() };
                     conflicts.get_or_insert(first).count += 1;
-                    return Ok(None);
+                    return Ok(Attempt::Again);
                 }
-                read.stored.value = Some(value);
                 true
             }
         };
@@ -161,7 +188,8 @@ impl Shard {
                 known.observer.stored(sent, *claim);
             }
         }
-        if known.queues.update(&plan.record, now) {
+        known.has_claims = !plan.contents.record.table().is_empty();
+        if known.queues.update(&plan.contents.record, now) {
             self.moved.notify_waiters();
         }
         let has_waiters = !known.queues.is_empty();
@@ -171,7 +199,25 @@ impl Shard {
             known.guess = Some(Guess { read, busy_at: is_busy.then(clock::read) });
         }
         conflicts.take_if(|_| has_written);
-        Ok(Some(plan.outcomes))
+        Ok(Attempt::Done(plan.outcomes))
+    }
+
+    /// Swaps in `value`, which encodes `contents`, or splits the key. If that succeeds, `stored` is what the key has now.
+    async fn write(
+        &self,
+        stored: &mut Stored,
+        value: Vec<u8>,
+        contents: &Contents,
+    ) -> Result<bool, LockError> {
+        if stored.may_split
+            && is_crowded(contents)
+            && let Some(subkeys) = self.store.subkeys(self.key)
+        {
+            return split(&*subkeys, self.key, stored, contents).await;
+        }
+        let has_swapped = self.store.compare_and_swap(self.key, stored, &value).await?;
+        stored.value = Some(value);
+        Ok(has_swapped)
     }
 
     /// The waiters that have become due during a batch need no read of their own.
@@ -180,7 +226,7 @@ impl Shard {
         for pending in std::mem::take(&mut inbox.requests) {
             match pending.request.action {
                 // The caller may have left.
-                Action::Poll => drop(pending.answer.send(Ok(Ok(None)))),
+                Action::Poll => drop(pending.answer.send(Ok(Some(Ok(None))))),
                 _ => inbox.requests.push_back(pending),
             }
         }
@@ -257,13 +303,14 @@ impl Task {
             let attempt = tokio::select! {
                 biased;
                 attempt = self.shard.attempt(&batch, &mut conflicts) => attempt,
-                () = self.shard.stalled.notified() => Ok(None),
+                () = self.shard.stalled.notified() => Ok(Attempt::Again),
             };
             let answers = match attempt {
-                Ok(None) => continue,
-                Ok(Some(outcomes)) => {
+                Ok(Attempt::Again) => continue,
+                Ok(Attempt::Moved) => vec![Ok(None); batch.len()],
+                Ok(Attempt::Done(outcomes)) => {
                     self.shard.answer_polls();
-                    outcomes.into_iter().map(Ok).collect()
+                    outcomes.into_iter().map(Some).map(Ok).collect()
                 }
                 Err(error) => {
                     conflicts = None;

@@ -3,8 +3,7 @@
 //! Locks are hashed to 256 keys. A key can never be deleted, because it keeps the fencing tokens of its locks growing. With a key for each lock,
 //! a program that locks a new name for every customer order would therefore fill its database.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -18,7 +17,8 @@ use super::contents::{Contents, key_of};
 use super::interface::{LockStore, Stored, in_time};
 use super::queues::idle_interval;
 use super::request::{Action, Request};
-use super::shard::Shard;
+use super::routes::Routes;
+use super::split::has_moved;
 use crate::environment::Environment;
 use crate::error::LockError;
 use crate::grants::{Answer, Grants, POLL, Unanswered, unavailable};
@@ -36,7 +36,8 @@ impl Locks {
     ///
     /// `synod::Client::call_fenced` rejects these locks, because it needs those of its own cluster.
     pub fn on(store: impl LockStore) -> Self {
-        let shards = Shards { store: Arc::new(store), shards: Arc::default(), is_trusted: false };
+        let store: Arc<dyn LockStore> = Arc::new(store);
+        let shards = Shards { routes: Arc::new(Routes::new(Arc::clone(&store))), store, is_trusted: false };
         granted_by(Arc::new(shards), Environment::default(), Releases::default())
     }
 
@@ -55,41 +56,44 @@ impl Locks {
 #[derive(Clone)]
 struct Shards {
     store: Arc<dyn LockStore>,
-    shards: Arc<Mutex<BTreeMap<u8, Arc<Shard>>>>,
+    routes: Arc<Routes>,
     /// See [`Locks::trust_server_clock`].
     is_trusted: bool,
 }
 
 impl Shards {
-    fn shard(&self, name: &str) -> Arc<Shard> {
-        let (key, mut shards) = (key_of(name), self.shards.lock().unwrap_or_else(PoisonError::into_inner));
-        Arc::clone(shards.entry(key).or_insert_with(|| Arc::new(Shard::new(key, Arc::clone(&self.store)))))
-    }
-
-    /// Reads a key for a read-only request. Retries while the store is unavailable.
-    async fn read(&self, key: u8) -> Result<Stored, LockError> {
-        let mut retry = Retry::within(DEFAULT_TIMEOUT);
+    /// Reads the key or the subkey that has a lock.
+    async fn look(&self, name: &str) -> Result<(Contents, Moment), LockError> {
         loop {
-            match self.read_once(key).await {
-                Err(LockError::Unavailable(_)) if retry.pause().await => {}
-                read => return read,
+            let shard = self.routes.shard(name);
+            let stored = read(&shard.store, shard.key).await?;
+            if !has_moved(&stored) {
+                return Ok((Contents::decode(shard.key, stored.value.as_deref())?, stored.moment()));
             }
+            self.routes.moved(name, &shard)?;
         }
     }
 
-    async fn read_once(&self, key: u8) -> Result<Stored, LockError> {
-        let store = Arc::clone(&self.store);
-        in_task(async move { store.read(key).await }).await
-    }
-
-    async fn look(&self, key: u8) -> Result<(Contents, Moment), LockError> {
-        let stored = self.read(key).await?;
-        Ok((Contents::decode(key, stored.value.as_deref())?, stored.moment()))
+    /// The claims in a key and its subkeys whose leases aren't over by the store's clock.
+    async fn claims_in(&self, key: u8, after: Option<&str>) -> Result<Vec<Entry>, LockError> {
+        let mut values = vec![read(&self.store, key).await?];
+        if values.iter().any(has_moved) {
+            let subkeys = self.routes.subkeys(key)?;
+            values = in_task(async move { subkeys.read_all().await }).await?;
+        }
+        let mut running = Vec::new();
+        for stored in values {
+            let Contents { record, .. } = Contents::decode(key, stored.value.as_deref())?;
+            let claims = record.table().names(after).flat_map(|name| record.table().claims(name));
+            let now = stored.moment();
+            running.extend(claims.filter(|(id, _)| !record.seems_over(*id, now)).map(|(_, it)| it.clone()));
+        }
+        Ok(running)
     }
 
     async fn check_ttl(&self, Acquire { name, ttl, .. }: &Acquire) -> Result<(), LockError> {
         let max_ttl = self.store.max_ttl();
-        if *ttl <= max_ttl || self.read_once(key_of(name)).await?.epoch.is_zero() {
+        if *ttl <= max_ttl || read(&self.store, key_of(name)).await?.epoch.is_zero() {
             return Ok(());
         }
         Err(LockError::Unusable(format!(
@@ -101,12 +105,14 @@ impl Shards {
     /// Repeats a request until the protocol has an answer.
     async fn execute(&self, name: &str, action: Action) -> Answer<Option<Claim>> {
         let request = Arc::new(Request { name: name.to_owned(), action, is_trusted: self.is_trusted });
-        let (shard, mut waits_since) = (self.shard(name), None);
+        let mut waits_since = None;
         loop {
+            let shard = self.routes.shard(name);
             match shard.execute(&request).await? {
-                Ok(claim) => return Ok(Ok(claim)),
-                Err(CasError::Refused(refused)) => return Ok(Err(refused)),
-                Err(why) => {
+                None => self.routes.moved(name, &shard)?,
+                Some(Ok(claim)) => return Ok(Ok(claim)),
+                Some(Err(CasError::Refused(refused))) => return Ok(Err(refused)),
+                Some(Err(why)) => {
                     let since = waits_since.get_or_insert_with(|| {
                         tracing::info!("the lock {name:?} has to wait: {why}");
                         Instant::now()
@@ -133,7 +139,7 @@ impl Grants for Shards {
     }
 
     async fn wait(&self, name: &str, id: Id) -> Answer {
-        let shard = self.shard(name);
+        let shard = self.routes.shard(name);
         let moved = shard.moved.notified();
         match shard.pause(id) {
             None => return self.ask(name, Operation::Renew(id)).await,
@@ -162,7 +168,7 @@ impl Grants for Shards {
     }
 
     fn reconnect(&self, name: &str) {
-        self.shard(name).stalled.notify_waiters();
+        self.routes.shard(name).stalled.notify_waiters();
     }
 
     async fn revoke(&self, holder: &LockHolder) -> Answer<()> {
@@ -181,24 +187,20 @@ impl Grants for Shards {
     #[cfg(feature = "idgen")]
     async fn complete_since(&self, name: &str, _token: u64) -> Result<Duration, LockError> {
         // No token protects an id, so even a client that trusts the server doesn't rely on a clean shutdown.
-        Ok(self.read(key_of(name)).await?.epoch)
+        Ok(retrying(|| read(&self.store, key_of(name))).await?.epoch)
     }
 
     async fn find(&self, name: &str) -> Result<Vec<LockHolder>, LockError> {
-        let (contents, now) = self.look(key_of(name)).await?;
+        let (contents, now) = retrying(|| self.look(name)).await?;
         Ok(running(&contents, name, now))
     }
 
     async fn list(&self, after: Option<String>, limit: usize) -> Result<LockPage, LockError> {
-        let reads = stream::iter(0..=u8::MAX).map(|key| self.look(key)).buffer_unordered(PARALLEL_READS);
-        let shards: Vec<_> = reads.try_collect().await?;
-        let mut running = Vec::<&Entry>::new();
-        for (Contents { record, .. }, now) in &shards {
-            let claims = record.table().names(after.as_deref()).flat_map(|name| record.table().claims(name));
-            running.extend(claims.filter(|(id, _)| !record.seems_over(*id, *now)).map(|(_, entry)| entry));
-        }
-        running.sort_by_key(|entry| entry.name());
-        Ok(page_of(running, limit))
+        let after = after.as_deref();
+        let reads = stream::iter(0..=u8::MAX).map(|key| retrying(move || self.claims_in(key, after)));
+        let mut running: Vec<_> = reads.buffer_unordered(PARALLEL_READS).try_concat().await?;
+        running.sort_by(|one, other| one.name().cmp(other.name()));
+        Ok(page_of(&running, limit))
     }
 
     async fn await_holders(&self, name: &str, known: &[LockHolder]) {
@@ -206,9 +208,7 @@ impl Grants for Shards {
         loop {
             sleep(idle_interval(since.elapsed()).max(POLL)).await;
             // The caller's own read reports an error.
-            let Ok(stored) = self.read_once(key_of(name)).await else { return };
-            let contents = Contents::decode(key_of(name), stored.value.as_deref());
-            if !contents.is_ok_and(|contents| running(&contents, name, stored.moment()) == known) {
+            if !self.look(name).await.is_ok_and(|(contents, now)| running(&contents, name, now) == known) {
                 return;
             }
         }
@@ -224,8 +224,24 @@ impl Grants for Shards {
     }
 
     async fn saved(&self, name: &str) -> Result<Option<Vec<u8>>, LockError> {
-        Ok(self.look(key_of(name)).await?.0.saved.get(name))
+        Ok(retrying(|| self.look(name)).await?.0.saved.get(name))
     }
+}
+
+/// Repeats a read while the store is unavailable.
+async fn retrying<T, F: Future<Output = Result<T, LockError>>>(read: impl Fn() -> F) -> Result<T, LockError> {
+    let mut retry = Retry::within(DEFAULT_TIMEOUT);
+    loop {
+        match read().await {
+            Err(LockError::Unavailable(_)) if retry.pause().await => {}
+            read => return read,
+        }
+    }
+}
+
+async fn read(store: &Arc<dyn LockStore>, key: u8) -> Result<Stored, LockError> {
+    let store = Arc::clone(store);
+    in_task(async move { store.read(key).await }).await
 }
 
 /// Calls the store in a task, because a caller that stops polling must not keep the store from renewing leases.
