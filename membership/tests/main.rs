@@ -4,10 +4,7 @@
 mod configuration;
 mod detector;
 mod gossip;
-mod placement;
-mod preference;
 mod quorum;
-mod redundancy;
 mod rules;
 #[path = "../../xtask/kit/nodes/timeline.rs"]
 mod timeline;

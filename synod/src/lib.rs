@@ -8,6 +8,9 @@
 mod address;
 
 #[cfg(feature = "raft")]
+mod policy;
+
+#[cfg(feature = "raft")]
 mod base;
 
 #[cfg(any(feature = "lock-store", feature = "raft"))]
@@ -62,8 +65,6 @@ pub use synod_idgen as idgen;
 pub use synod_locks::store as lock_store;
 #[cfg(all(feature = "idgen", any(feature = "lock-store", feature = "raft")))]
 pub use synod_locks::{MachineIds, Snowflakes};
-#[cfg(any(feature = "membership", feature = "raft"))]
-pub use synod_membership as membership;
 #[cfg(any(feature = "paxos", feature = "registers"))]
 pub use synod_paxos as paxos;
 #[cfg(feature = "tls")]
@@ -104,6 +105,15 @@ pub use {
     synod_lease as lease,
     synod_locks::{Held, Lock, LockError, LockHolder, LockInfo, LockPage},
 };
+
+/// The crate `synod-membership`, and the policies of a node.
+#[cfg(any(feature = "membership", feature = "raft"))]
+pub mod membership {
+    pub use synod_membership::*;
+
+    #[cfg(feature = "raft")]
+    pub use crate::policy::*;
+}
 
 /// Tests the examples on these pages.
 #[cfg(all(doctest, unix, feature = "paxos"))]

@@ -28,6 +28,7 @@ mod node;
 mod nodes;
 mod observe;
 mod open;
+mod policy;
 mod registers;
 #[path = "../../xtask/kit/nodes/sum.rs"]
 mod sum;

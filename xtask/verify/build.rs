@@ -26,10 +26,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         match name {
             "raft" => copy.write_with_replica(&file, &product, &["ballot", "message"])?,
             "paxos" => copy.write_with_replica(&file, &product, &[])?,
-            _ => {
+            "lease" => {
                 copy.write(&file)?;
-                let rules = format!("../../{name}/tests/rules");
-                copy.write_tests(&format!("{name}_rules.rs"), &product, &rules)?;
+                copy.write_tests("lease_rules.rs", &product, "../../lease/tests/rules")?;
+            }
+            _ => {
+                copy.write_with_user(&file, &product, "../../synod/src/policy/autopilot.rs".as_ref())?;
+                copy.write_tests("membership_rules.rs", &product, "../../membership/tests/rules")?;
+                let rules = "../../synod/tests/policy/autopilot";
+                copy.write_tests("autopilot_rules.rs", "synod::membership", rules)?;
             }
         }
     }

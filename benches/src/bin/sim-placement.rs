@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser;
+use synod::membership::placement::{Group, Node, Placement, State, Step};
 use synod_benches::measure::thread_cpu_ns;
 use synod_kit::proc::peak_kib;
-use synod_membership::placement::{Group, Node, Placement, State, Step};
 use synod_transport::ids::NodeId;
 
 const ZONES: usize = 3;

@@ -3,7 +3,6 @@
 //! `xtask/verify` compiles these files too. There `synod_membership` is a copy with planted faults, and each fault must
 //! break the rule that it names.
 
-mod autopilot;
 pub(crate) mod configuration;
 mod datagrams;
 pub(crate) mod deletion;
@@ -25,7 +24,7 @@ pub(crate) fn rules() -> impl Iterator<Item = Rule> {
     let gossip = gossip::RULES.into_iter().chain(restarts::RULES).chain(datagrams::RULES);
     let gossip = gossip.chain(ordering::RULES).chain(deletion::RULES).chain(deletion::SLOW_RULES);
     let gossip = gossip.chain(deploys::RULES).chain(deploys::SLOW_RULES);
-    gossip.chain(quorum::RULES).chain(configuration::RULES).chain(autopilot::RULES).chain(robustness::RULES)
+    gossip.chain(quorum::RULES).chain(configuration::RULES).chain(robustness::RULES)
 }
 
 /// Fails with a message unless a condition holds.

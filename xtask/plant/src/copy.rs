@@ -48,7 +48,24 @@ impl SourceCopy<'_> {
     /// # Errors
     /// When a file cannot be read or written, when an edit does not match, or when it names a module that is not there.
     pub fn write(&self, name: &str) -> Result<(), Box<dyn Error>> {
-        self.write_all(name, "", &[], false)
+        self.write_all(name, "", &[], |to| self.copy(Path::new(self.source), to, "", &|_, text| text))
+    }
+
+    /// Like [`write`](Self::write), but the copy also gets this module of a crate that uses `product`. Edits name it as if it were in the
+    /// product's root.
+    ///
+    /// # Errors
+    /// As [`write`](Self::write).
+    pub fn write_with_user(&self, name: &str, product: &str, file: &Path) -> Result<(), Box<dyn Error>> {
+        println!("cargo::rerun-if-changed={}", file.display());
+        let user = file.file_stem().unwrap_or_default().display();
+        let declare =
+            |module: &str, text| if module.is_empty() { format!("{text}pub mod {user};\n") } else { text };
+        let use_copy = |_: &str, text: String| text.replace(&format!("{product}::"), "crate::");
+        self.write_all(name, product, &[], |to| {
+            Ok(self.copy(Path::new(self.source), to, "", &declare)?
+                + self.copy_file(file, to, "", &use_copy)?)
+        })
     }
 
     /// Like [`write`](Self::write), but the copy also gets its own version of the module `replica` of `synod-traits`, so that faults can be planted there. Edits name
@@ -64,7 +81,7 @@ impl SourceCopy<'_> {
         product: &str,
         modules: &[&str],
     ) -> Result<(), Box<dyn Error>> {
-        self.write_all(name, product, modules, true)
+        self.write_all(name, product, modules, |to| self.copy_with_replica(to))
     }
 
     /// Copies a folder of the product's tests, whose root is `mod.rs`. Where they name the crate `product`, they get the edited copy.
@@ -85,7 +102,7 @@ impl SourceCopy<'_> {
         name: &str,
         product: &str,
         modules: &[&str],
-        has_replica: bool,
+        copy: impl FnOnce(&Path) -> Result<usize, Box<dyn Error>>,
     ) -> Result<(), Box<dyn Error>> {
         let out = out_dir()?;
         println!("cargo::rerun-if-changed={}", self.source);
@@ -94,11 +111,7 @@ impl SourceCopy<'_> {
         if folder.exists() {
             fs::remove_dir_all(&folder)?;
         }
-        let applied = if has_replica {
-            self.copy_with_replica(&folder)?
-        } else {
-            self.copy(Path::new(self.source), &folder, "", &|_, text| text)?
-        };
+        let applied = copy(&folder)?;
         if applied < self.edits.len() {
             let modules: Vec<_> = self.edits.iter().map(|edit| edit.function).collect();
             return Err(format!("some of these modules do not exist: {modules:?}").into());

@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use crate::policy::autopilot::Action;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
-use synod_membership::autopilot::Action;
 use synod_membership::configuration::{Change, ChangeError, Configuration, Member, StoreId};
 use synod_node::Status;
 use synod_replica::internal::steps::{Goal, Step, voters};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::policy::redundancy::Condition;
 use serde::{Deserialize, Serialize};
-use synod_membership::redundancy::Condition;
 use tokio::time::Instant;
 
 use super::census::{Census, ReplicaStatus, worst_condition};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use synod_membership::autopilot::Goal;
 use synod_transport::rng::Rng;
 
 use crate::history::History;
 use crate::hosts::{ELECTION_TIMEOUT, VOTERS};
+use crate::planted::membership::autopilot::Goal;
 use crate::planted::{NodeOptions, Protocol};
 
 pub(super) const REPLACE_AFTER: Duration = ELECTION_TIMEOUT.saturating_mul(5);

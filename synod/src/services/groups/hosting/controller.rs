@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use crate::policy::placement::{self, Placement, PlacementError, State, Step};
+use crate::policy::preference::Rank;
+use crate::policy::redundancy::Condition;
 use synod_membership::configuration::Configuration;
-use synod_membership::placement::{self, Placement, PlacementError, State, Step};
-use synod_membership::preference::Rank;
-use synod_membership::redundancy::Condition;
 use synod_transport::ids::NodeId;
 use tokio::sync::{mpsc, oneshot};
 

@@ -1,4 +1,4 @@
-//! Decides when a leader hands over to a node that the operator prefers. `spec/Preference.tla` specifies it.
+//! Decides when a leader hands over to a node that the operator prefers. `Preference.tla` specifies it.
 //!
 //! Every transfer of the leadership interrupts writes, so a preference must not cause many. Three rules prevent that:
 //!
@@ -10,14 +10,14 @@
 //!
 //! Each node polls the nodes that have a priority about once per election timeout, itself included, and tells its
 //! [`Preference`] the answers. The leader of a single group then asks for a [`successor`](Preference::successor). With
-//! many groups, [`placement`](crate::placement) takes each node's [`Rank`], and each leader checks the plan with
+//! many groups, [`placement`](crate::policy::placement) takes each node's [`Rank`], and each leader checks the plan with
 //! [`permits`](Preference::permits).
 //!
 //! ```
 //! use std::time::Duration;
-//! use synod_membership::preference::{Health, Preference};
-//! use synod_transport::ids::{Incarnation, NodeId};
-//! use synod_transport::time::Instant;
+//! use synod::membership::preference::{Health, Preference};
+//! use synod::transport::ids::{Incarnation, NodeId};
+//! use synod::transport::time::Instant;
 //!
 //! let (own, other) = (NodeId::new(1), NodeId::new(2));
 //! let mut preference = Preference::new(own, Duration::from_secs(1));
@@ -32,8 +32,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_traits::ids::{Incarnation, NodeId};
-use synod_traits::time::Instant;
+use synod_transport::ids::{Incarnation, NodeId};
+use synod_transport::time::Instant;
 
 /// How long a node must at least be healthy to become eligible, in election timeouts.
 const HOLD_TIMEOUTS: u32 = 5;

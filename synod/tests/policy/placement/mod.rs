@@ -6,7 +6,7 @@ mod world;
 
 use std::collections::BTreeSet;
 
-use synod_membership::placement::{Group, Node, Placement, PlacementError, State, Step};
+use synod::membership::placement::{Group, Node, Placement, PlacementError, State, Step};
 use synod_transport::ids::NodeId;
 use synod_transport::rng::Rng;
 

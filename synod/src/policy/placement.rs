@@ -16,11 +16,11 @@
 //! 8. Even out the preferred leaders per node, among replicas of the same rank.
 //!
 //! Every step improves one of these goals and harms no earlier one, so the steps eventually stop. Both functions are
-//! deterministic. The caller carries out a move with the safe changes of [`configuration`](crate::configuration).
+//! deterministic. The caller carries out a move with the safe changes of [`configuration`](synod_membership::configuration).
 //!
 //! ```
-//! use synod_membership::placement::{Group, Node, Placement, State, Step};
-//! use synod_transport::ids::NodeId;
+//! use synod::membership::placement::{Group, Node, Placement, State, Step};
+//! use synod::transport::ids::NodeId;
 //!
 //! let [one, two, three, four] = [1, 2, 3, 4].map(NodeId::new);
 //! let mut nodes = [one, two, three, four].map(Node::new);
@@ -46,7 +46,7 @@ mod types;
 use std::borrow::Cow;
 use std::cmp::Reverse;
 
-use synod_traits::ids::NodeId;
+use synod_transport::ids::NodeId;
 
 use cluster::{Cluster, largest_minority};
 pub use types::{Group, Node, PlacementError, State, Step};

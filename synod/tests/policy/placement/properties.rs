@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use synod_membership::placement::{Group, Node, State};
+use synod::membership::placement::{Group, Node, State};
 use synod_transport::ids::NodeId;
 use synod_transport::rng::Rng;
 

@@ -1,11 +1,14 @@
 //! Rules of the autopilot. They carry out its advice with the real code for configurations.
+//!
+//! `xtask/verify` runs them too, on a copy with planted faults.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use synod_membership::autopilot::{Action, Advice, Goal, Liveness, Node, Reason, View, advise};
-use synod_membership::configuration::{
+use synod::membership::autopilot::{Action, Advice, Goal, Liveness, Node, Reason, View, advise};
+use synod::membership::configuration::{
     Change, ChangeError, Configuration, History, Member, Request, StoreId,
 };
 use synod_transport::ids::{NodeId, Position};
@@ -13,8 +16,8 @@ use synod_transport::quorum::{ConfigurationHistory as _, NodeSet, Situation};
 use synod_transport::rng::Rng;
 use synod_transport::time::Instant;
 
-use super::configuration::{address, node};
-use super::{Rule, require};
+/// A rule's name, and a check that returns a counterexample.
+type Rule = (&'static str, fn() -> Result<(), String>);
 
 pub(super) const RULES: [Rule; 19] = [
     ("a dead voter is replaced", a_dead_voter_is_replaced),
@@ -38,6 +41,14 @@ pub(super) const RULES: [Rule; 19] = [
     ("every situation leads to the goal", every_situation_leads_to_the_goal),
 ];
 
+fn require(holds: bool, message: impl FnOnce() -> String) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(message()) }
+}
+
+fn address(port: u16) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, port).into()
+}
+
 const SETTLING: Duration = Duration::from_secs(60);
 
 /// A cluster whose changes are committed at once.
@@ -58,7 +69,7 @@ impl Cluster {
     /// Nodes 1 to `voters` vote, and node 1 leads. The next ids are spare nodes. All have been alive for long.
     fn new(voters: u64, spares: u64) -> Self {
         let alive = |id| Node {
-            id: node(id),
+            id: NodeId::new(id),
             store: StoreId(id),
             address: address(1),
             liveness: Liveness::Alive,
@@ -71,7 +82,7 @@ impl Cluster {
         Self {
             now: Instant::ZERO.plus(SETTLING),
             history: History::new(Position::ZERO, Configuration::new(members).unwrap()),
-            leader: node(1),
+            leader: NodeId::new(1),
             last: Position::new(1, 0),
             nodes,
             behind: BTreeSet::new(),
@@ -177,7 +188,7 @@ fn a_dead_voter_is_replaced() -> Result<(), String> {
     let mut cluster = Cluster::new(3, 1);
     cluster.becomes(2, Liveness::Dead);
     let steps = cluster.follow(3)?;
-    let (two, four) = (node(2), node(4));
+    let (two, four) = (NodeId::new(2), NodeId::new(4));
     let add = vec![Reason::TooFew { left: 2, goal: 3 }];
     equal(steps, vec![add, vec![Reason::Dead(two), Reason::CaughtUp(four)], vec![Reason::Dead(two)]])?;
     cluster.expect("voters 1 3 4")
@@ -202,7 +213,7 @@ fn a_joint_change_is_finished() -> Result<(), String> {
 
 fn one_learner_is_added_for_each_missing_voter() -> Result<(), String> {
     let mut cluster = Cluster::new(2, 5);
-    cluster.behind = (3..=7).map(node).collect();
+    cluster.behind = (3..=7).map(NodeId::new).collect();
     cluster.node(3).may_vote = false;
     cluster.follow(4)?;
     cluster.expect("voters 1 2, learners 4 5")
@@ -211,9 +222,9 @@ fn one_learner_is_added_for_each_missing_voter() -> Result<(), String> {
 fn a_fourth_voter_is_pointed_out() -> Result<(), String> {
     let advice = |voters, goal| Cluster::new(voters, 0).advice(goal);
     equal(advice(3, 3), wait([]))?;
-    equal(advice(4, 4), wait([Reason::AddsNothing(node(4))]))?;
+    equal(advice(4, 4), wait([Reason::AddsNothing(NodeId::new(4))]))?;
     let too_few = Reason::TooFew { left: 2, goal: 3 };
-    equal(advice(2, 3), wait([too_few, Reason::AddsNothing(node(2))]))
+    equal(advice(2, 3), wait([too_few, Reason::AddsNothing(NodeId::new(2))]))
 }
 
 fn there_is_no_advice_during_another_change() -> Result<(), String> {
@@ -222,12 +233,12 @@ fn there_is_no_advice_during_another_change() -> Result<(), String> {
         return Err("it does nothing".into());
     };
     cluster.append(&request)?;
-    let three = node(3);
+    let three = NodeId::new(3);
     let refused = Reason::Refused(ChangeError::InProgress { latest: cluster.last });
     equal(cluster.advice(4), wait([Reason::CaughtUp(three), refused]))?;
     cluster.behind.insert(three);
     let too_few = Reason::TooFew { left: 2, goal: 4 };
-    let expected = [too_few, Reason::CatchingUp(three), refused, Reason::AddsNothing(node(2))];
+    let expected = [too_few, Reason::CatchingUp(three), refused, Reason::AddsNothing(NodeId::new(2))];
     equal(cluster.advice(4), wait(expected))
 }
 
@@ -236,7 +247,7 @@ fn only_learners_that_have_caught_up_are_promoted() -> Result<(), String> {
     cluster.becomes(3, Liveness::Dead);
     cluster.add_learner(4)?;
     cluster.add_learner(5)?;
-    cluster.behind.insert(node(4));
+    cluster.behind.insert(NodeId::new(4));
     cluster.becomes(5, Liveness::Suspect);
     cluster.follow(3)?;
     cluster.expect("voters 1 2 3, learners 4 5")?;
@@ -256,9 +267,9 @@ fn voters_that_work_badly_are_dropped_first() -> Result<(), String> {
     let mut cluster = Cluster::new(7, 0);
     cluster.becomes(2, Liveness::Suspect);
     cluster.becomes(3, Liveness::Dead);
-    cluster.behind.insert(node(4));
+    cluster.behind.insert(NodeId::new(4));
     let steps = cluster.follow(5)?;
-    let (two, three) = (node(2), node(3));
+    let (two, three) = (NodeId::new(2), NodeId::new(3));
     equal(steps, vec![vec![Reason::Dead(three), Reason::Surplus(two)], vec![Reason::Dead(three)]])?;
     cluster.expect("voters 1 4 5 6 7, learners 2")?;
     cluster.follow(4)?;
@@ -267,9 +278,9 @@ fn voters_that_work_badly_are_dropped_first() -> Result<(), String> {
 
 fn no_advice_takes_the_vote_of_the_leader() -> Result<(), String> {
     let mut cluster = Cluster::new(5, 0);
-    cluster.leader = node(5);
+    cluster.leader = NodeId::new(5);
     cluster.follow(3)?;
-    equal(cluster.leader, node(5))?;
+    equal(cluster.leader, NodeId::new(5))?;
     cluster.expect("voters 1 2 5, learners 3 4")
 }
 
@@ -277,9 +288,9 @@ fn leadership_is_transferred_first() -> Result<(), String> {
     let mut cluster = Cluster::new(5, 0);
     cluster.change(set_voters([2, 3, 4]))?;
     cluster.becomes(2, Liveness::Suspect);
-    cluster.behind.insert(node(3));
+    cluster.behind.insert(NodeId::new(3));
     cluster.follow(3)?;
-    equal(cluster.leader, node(4))?;
+    equal(cluster.leader, NodeId::new(4))?;
     cluster.expect("voters 2 3 4, learners 1 5")
 }
 
@@ -287,7 +298,7 @@ fn leadership_is_transferred_first() -> Result<(), String> {
 fn a_minority_does_nothing() -> Result<(), String> {
     let side = |leader, others: [u64; 3]| {
         let mut cluster = Cluster::new(5, 3);
-        cluster.leader = node(leader);
+        cluster.leader = NodeId::new(leader);
         others.into_iter().for_each(|id| cluster.becomes(id, Liveness::Dead));
         (cluster.follow(5), cluster)
     };
@@ -304,11 +315,11 @@ fn a_voter_that_may_still_run_keeps_its_vote() -> Result<(), String> {
         change(&mut cluster);
         equal(cluster.advice(3), wait([reason]))
     };
-    let three = node(3);
+    let three = NodeId::new(3);
     expect(|cluster| cluster.becomes(3, Liveness::Suspect), Reason::Unclear(three))?;
-    expect(|cluster| cluster.unclear = [node(3)].into(), Reason::Unclear(three))?;
+    expect(|cluster| cluster.unclear = [NodeId::new(3)].into(), Reason::Unclear(three))?;
     let only_gossip_says_dead = |cluster: &mut Cluster| {
-        cluster.unclear = [node(3)].into();
+        cluster.unclear = [NodeId::new(3)].into();
         cluster.becomes(3, Liveness::Dead);
     };
     expect(only_gossip_says_dead, Reason::Unclear(three))?;
@@ -350,7 +361,7 @@ fn flapping_members_cause_no_change() -> Result<(), String> {
         // Now gossip is calm, but the leader hears some members only now and then.
         (2..=5).for_each(|id| cluster.becomes(id, Liveness::Alive));
         for _ in 0..100 {
-            cluster.unclear = (2..=5).filter(|_| rng.below(2) == 0).map(node).collect();
+            cluster.unclear = (2..=5).filter(|_| rng.below(2) == 0).map(NodeId::new).collect();
             equal(cluster.advice(5).action, None)?;
         }
         cluster.unclear.clear();
@@ -367,7 +378,7 @@ fn a_returning_voter_takes_no_place() -> Result<(), String> {
     let mut cluster = Cluster::new(3, 1);
     cluster.add_learner(4)?;
     for id in [2, 3, 4, 2, 1] {
-        cluster.leader = node(if id == 1 { 3 } else { 1 });
+        cluster.leader = NodeId::new(if id == 1 { 3 } else { 1 });
         cluster.becomes(id, Liveness::Dead);
         if let Some(action) = cluster.advice(3).action {
             cluster.step(3, &action)?;
@@ -402,7 +413,7 @@ fn every_situation_leads_to_the_goal() -> Result<(), String> {
         let goal = rng.between(1, 7);
         let mut cluster = Cluster::new(voters, learners + spares);
         (voters + 1..=voters + learners).try_for_each(|id| cluster.add_learner(id))?;
-        cluster.leader = node(rng.between(1, voters));
+        cluster.leader = NodeId::new(rng.between(1, voters));
         for node in &mut cluster.nodes {
             let is_voter = node.id.get() <= voters;
             node.may_vote = is_voter || rng.below(4) > 0;
@@ -449,5 +460,5 @@ fn equal<T: PartialEq + Debug>(actual: T, expected: T) -> Result<(), String> {
 }
 
 fn set_voters<const N: usize>(voters: [u64; N]) -> Change {
-    Change::SetVoters { voters: voters.map(node).into(), leaves_itself: false }
+    Change::SetVoters { voters: voters.map(NodeId::new).into(), leaves_itself: false }
 }

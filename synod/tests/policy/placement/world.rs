@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_membership::placement::{Group, Node, Placement, State, Step};
+use synod::membership::placement::{Group, Node, Placement, State, Step};
 use synod_transport::ids::NodeId;
 use synod_transport::rng::Rng;
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use synod_traits::ids::NodeId;
+use synod_transport::ids::NodeId;
 
 use super::types::{Group, Node, State};
-use crate::preference;
+use crate::policy::preference;
 
 #[derive(Clone, Debug)]
 pub(super) struct Cluster {

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_traits::ids::NodeId;
+use synod_transport::ids::NodeId;
 
 use super::cluster::Cluster;
 use super::types::{Group, State, Step};

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
-use synod_traits::ids::NodeId;
+use synod_transport::ids::NodeId;
 
 use super::cluster::{Cluster, Load, Rank, largest_minority};
 use super::types::{Group, State, Step};

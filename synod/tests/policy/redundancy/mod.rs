@@ -1,6 +1,6 @@
 //! The safety check, against all small groups.
 
-use synod_membership::redundancy::{Condition, ReplicaHealth, check, condition};
+use synod::membership::redundancy::{Condition, ReplicaHealth, check, condition};
 use synod_transport::ids::NodeId;
 
 /// One letter for each voter: serving, offline or lost. Their nodes count from 0.

@@ -1,12 +1,12 @@
-//! Says whether a consensus group can do without some nodes. `spec/Redundancy.tla` specifies it.
+//! Says whether a consensus group can do without some nodes. `Redundancy.tla` specifies it.
 //!
 //! A group that has lost its quorum for good can't change its members, so nothing repairs it. Ask [`check`] before every step that takes a
 //! node away, with the voters that the protocol really has. A group in a joint configuration, or about to get another one, has several sets
 //! of voters, and each of them must pass.
 //!
 //! ```
-//! use synod_membership::redundancy::{Condition, ReplicaHealth, check, condition};
-//! use synod_transport::ids::NodeId;
+//! use synod::membership::redundancy::{Condition, ReplicaHealth, check, condition};
+//! use synod::transport::ids::NodeId;
 //!
 //! let [one, two, three] = [1, 2, 3].map(NodeId::new);
 //! let voters = [(one, ReplicaHealth::Serving), (two, ReplicaHealth::Serving), (three, ReplicaHealth::Offline)];
@@ -16,8 +16,8 @@
 //! assert_eq!(check(&voters, &[one, three]), Err(Condition::QuorumLost));
 //! ```
 
-use synod_traits::ids::NodeId;
-use synod_traits::quorum::{Majority, NodeSet, Phase, QuorumSystem as _, Verdict};
+use synod_transport::ids::NodeId;
+use synod_transport::quorum::{Majority, NodeSet, Phase, QuorumSystem as _, Verdict};
 
 /// A configuration has room for this many voters.
 const MAX_VOTERS: usize = 64;

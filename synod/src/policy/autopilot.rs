@@ -19,7 +19,7 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! use synod_membership::autopilot::{Action, Goal, Liveness, Node, View, advise};
+//! use synod::membership::autopilot::{Action, Goal, Liveness, Node, View, advise};
 //! use synod_membership::configuration::{Change, Configuration, History, Member, Request, StoreId};
 //! use synod_transport::ids::{NodeId, Position};
 //! use synod_transport::quorum::{NodeSet, Situation};
@@ -66,13 +66,13 @@ use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use synod_traits::ids::NodeId;
-use synod_traits::quorum::{
+use synod_transport::ids::NodeId;
+use synod_transport::quorum::{
     ConfigurationHistory as _, NodeSet, Phase, QuorumSystem as _, Situation, Verdict,
 };
-use synod_traits::time::Instant;
+use synod_transport::time::Instant;
 
-use crate::configuration::{Change, ChangeError, Configuration, History, Request, StoreId};
+use synod_membership::configuration::{Change, ChangeError, Configuration, History, Request, StoreId};
 
 /// A node whose health score is higher may be the reason why others seem dead. A single lost probe is normal.
 const WORST_HEALTH: u32 = 2;

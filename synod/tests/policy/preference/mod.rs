@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_membership::preference::{Health, Preference};
+use synod::membership::preference::{Health, Preference};
 use synod_transport::ids::{Incarnation, NodeId};
 use synod_transport::time::Instant;
 

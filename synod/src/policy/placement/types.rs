@@ -1,8 +1,8 @@
 //! The inputs and results of placement.
 
-use synod_traits::ids::NodeId;
+use synod_transport::ids::NodeId;
 
-use crate::preference::Rank;
+use crate::policy::preference::Rank;
 
 /// What a node can do for its groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
