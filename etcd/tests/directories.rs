@@ -170,7 +170,10 @@ fn the_directory_of_a_release_moves_into_member_and_then_follows_the_same_script
             assert_eq!([member.get("a"), member.get("early"), member.get("late")], [before, "x", "y"]);
             member.put("a", after);
         }
-        assert_eq!(host.shell("ls data; ls data/member"), "lost+found member identity log snap snapshot");
+        assert_eq!(
+            host.shell("ls data; ls data/member"),
+            "lost+found member identity log replica-state snap snapshot"
+        );
         // Release 6 would set the data aside if it found this file without its own `member`.
         host.shell("test ! -e data/member/identity/etcd-member; rm -rf data/member");
         assert_eq!(host.start().unwrap().get("a"), "", "{version}");
@@ -284,7 +287,11 @@ fn a_move_into_member_can_be_killed_at_each_step() {
             "cd data; test -d member && exit; test -d log; test -d snapshot; test -f member || test ! -e identity/etcd-member",
         );
         assert_eq!(host.start().unwrap().get("late"), "y", "{step}");
-        assert_eq!(host.shell("ls data; ls data/member"), "member identity log snap snapshot", "{step}");
+        assert_eq!(
+            host.shell("ls data; ls data/member"),
+            "member identity log replica-state snap snapshot",
+            "{step}"
+        );
     };
     host.kill_at_each_step(OPEN, || host.unpack("v6"), check);
 }
@@ -315,7 +322,7 @@ fn a_restore_that_is_killed_at_any_step_leaves_the_whole_data_or_a_refusal() {
             assert_eq!(member.get("/a"), "2", "{step}");
             assert_eq!(
                 host.shell("ls -A data; ls -A data/member"),
-                "member identity log snap snapshot",
+                "member identity log replica-state snap snapshot",
                 "{step}"
             );
         });

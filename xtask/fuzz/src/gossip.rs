@@ -209,13 +209,14 @@ fn message(tape: &mut Tape<'_>) -> Option<Packet> {
     Some(Packet::decode(&mut Reader::new(out.take())).expect("valid"))
 }
 
-/// A few writes, slices and wanted writes of a few processes. It is short enough to be passed on.
+/// A few writes, slices, wanted writes and deleted writes of a few processes. It is short enough to be passed on.
 fn values(tape: &mut Tape<'_>, out: &mut Writer) -> Option<()> {
     let dot = |tape: &mut Tape<'_>, out: &mut Writer| {
         let parts = [tape.below(2).into(), tape.below(2).into(), tape.number(3)];
         parts.into_iter().for_each(|it| out.u64(it));
         parts[2]
     };
+    out.u64(tape.number(0));
     out.u64(tape.number(0));
     out.u64(tape.number(3));
     let writes = tape.below(2);
@@ -234,9 +235,11 @@ fn values(tape: &mut Tape<'_>, out: &mut Writer) -> Option<()> {
         out.u8(u8::try_from(kept.len()).ok()?);
         kept.into_iter().for_each(|it| out.u64(it));
     }
-    let wanted = tape.below(3);
-    out.u16(wanted.into());
-    (0..wanted).for_each(|_| _ = dot(tape, out));
+    for _list in ["wanted", "gone"] {
+        let count = tape.below(3);
+        out.u16(count.into());
+        (0..count).for_each(|_| _ = dot(tape, out));
+    }
     Some(())
 }
 
