@@ -55,7 +55,7 @@ pub(crate) trait LongId: FromStr<Err = CodecError> {
 pub(crate) fn read<'de, D, T, const N: usize>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
-    T: LongId + From<[u8; N]>,
+    T: LongId + From<[u8; N]> + Into<[u8; N]>,
 {
     let readable = deserializer.is_human_readable();
     let reader = Reader { readable, id: PhantomData };
@@ -67,13 +67,21 @@ where
     }
 }
 
+/// The first 16 bytes of an id, and the other 4 of a KSUID.
+#[inline]
+fn to_integers<const N: usize>(octets: [u8; N]) -> (u128, u32) {
+    const { assert!(N == 16 || N == 20) };
+    let head = octets.first_chunk().copied().map_or(0, u128::from_ne_bytes);
+    (head, octets.last_chunk().copied().map_or(0, u32::from_ne_bytes))
+}
+
 /// Reads text, `N` bytes, or a sequence of `N` numbers.
 struct Reader<T, const N: usize> {
     readable: bool,
     id: PhantomData<T>,
 }
 
-impl<T: LongId + From<[u8; N]>, const N: usize> Reader<T, N> {
+impl<T: LongId + From<[u8; N]> + Into<[u8; N]>, const N: usize> Reader<T, N> {
     #[cold]
     fn text_in_bytes<E: Error>(self, bytes: &[u8]) -> Result<T, E> {
         let id = core::str::from_utf8(bytes).ok().and_then(|text| text.parse().ok());
@@ -81,7 +89,7 @@ impl<T: LongId + From<[u8; N]>, const N: usize> Reader<T, N> {
     }
 }
 
-impl<'de, T: LongId + From<[u8; N]>, const N: usize> DeserializeSeed<'de> for Reader<T, N> {
+impl<'de, T: LongId + From<[u8; N]> + Into<[u8; N]>, const N: usize> DeserializeSeed<'de> for Reader<T, N> {
     type Value = T;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<T, D::Error> {
@@ -89,7 +97,7 @@ impl<'de, T: LongId + From<[u8; N]>, const N: usize> DeserializeSeed<'de> for Re
     }
 }
 
-impl<'de, T: LongId + From<[u8; N]>, const N: usize> Visitor<'de> for Reader<T, N> {
+impl<'de, T: LongId + From<[u8; N]> + Into<[u8; N]>, const N: usize> Visitor<'de> for Reader<T, N> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -108,10 +116,18 @@ impl<'de, T: LongId + From<[u8; N]>, const N: usize> Visitor<'de> for Reader<T, 
     /// Formats like postcard don't distinguish text from bytes.
     #[inline]
     fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<T, E> {
-        match <[u8; N]>::try_from(bytes) {
-            Ok(octets) => Ok(octets.into()),
-            Err(_) => self.text_in_bytes(bytes),
+        // As integers, the id stays in registers. An array would pass through the caller's `Result` in overlapping pieces, which stalls the CPU.
+        let (head, tail) = match <[u8; N]>::try_from(bytes) {
+            Ok(octets) => to_integers(octets),
+            Err(_) => to_integers(self.text_in_bytes(bytes)?.into()),
+        };
+        let mut octets = [0; N];
+        let (first, rest) = octets.split_at_mut(16);
+        first.copy_from_slice(&head.to_ne_bytes());
+        if let Some(rest) = rest.first_chunk_mut() {
+            *rest = tail.to_ne_bytes();
         }
+        Ok(octets.into())
     }
 
     /// In a flattened field, csv has already taken a text of digits for a number, and dropped its leading zeros.
