@@ -146,5 +146,5 @@ async fn the_hash_of_the_previous_release_is_split_only_once_an_operator_allows_
     server.redis("HSET synod:locks split yes").unwrap();
     until_async(async || is_split(&server)).await;
     ask("try_lock").expect_err("the old client fails, and grants nothing");
-    new.try_lock("a").await.unwrap();
+    new.try_lock("a").await.unwrap().release().await;
 }

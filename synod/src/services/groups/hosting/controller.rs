@@ -253,6 +253,5 @@ fn change_for(catalog: &Catalog, step: &Step) -> Option<Change> {
         }
         Step::Add { group, to } => Change::Add { group, host: to.get(), replaces: None },
         Step::Lead { group, node } => Change::Lead(Key::new(group, member(group, node)?)),
-        _ => return None,
     })
 }
