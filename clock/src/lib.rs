@@ -68,8 +68,6 @@ pub mod causality;
 #[cfg(any(feature = "sqlx", feature = "rusqlite"))]
 mod columns;
 pub mod drift;
-#[cfg(feature = "serde")]
-mod format;
 pub mod hybrid;
 pub mod interval;
 pub mod itc;

@@ -13,7 +13,7 @@ use core::str::FromStr;
 use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
-use crate::format::Format;
+use synod_traits::format::Format;
 
 /// A number as a part of other types.
 #[derive(Clone, Copy)]

@@ -12,7 +12,7 @@ use serde::de::{
 };
 
 use crate::codec::CodecError;
-use crate::format::{Format, is_buffered, may_be_untagged};
+use synod_traits::format::{Format, is_buffered, may_be_untagged};
 
 /// Implements `Serialize` and `Deserialize`. `$encode` makes the text, and the literals are the constants of [`LongId`].
 macro_rules! text_or_bytes {

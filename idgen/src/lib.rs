@@ -38,8 +38,6 @@ pub mod codec;
 mod columns;
 #[cfg(feature = "generators")]
 mod counting;
-#[cfg(feature = "serde")]
-mod format;
 #[cfg(feature = "generators")]
 pub mod generator;
 #[cfg(feature = "durable")]

@@ -13,8 +13,8 @@ use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Unexpected, Visitor
 use serde::ser::{Serialize, Serializer};
 
 use super::{Id, Layout};
-use crate::format::{Format, is_buffered};
 use crate::node::NodeId;
+use synod_traits::format::{Format, is_buffered};
 
 /// The greatest integer that JavaScript rounds no other integer to.
 const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;

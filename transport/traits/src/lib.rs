@@ -18,6 +18,7 @@ pub mod ceiling;
 pub mod cow_map;
 #[cfg(feature = "traits")]
 pub mod explorable;
+pub mod format;
 #[cfg(feature = "traits")]
 pub mod identity;
 #[cfg(feature = "traits")]
