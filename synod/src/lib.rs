@@ -7,8 +7,8 @@
 #[cfg(feature = "raft")]
 mod address;
 
-#[cfg(feature = "raft")]
-mod policy;
+#[cfg(any(feature = "membership", feature = "raft"))]
+pub mod membership;
 
 #[cfg(feature = "raft")]
 mod base;
@@ -105,15 +105,6 @@ pub use {
     synod_lease as lease,
     synod_locks::{Held, Lock, LockError, LockHolder, LockInfo, LockPage},
 };
-
-/// The crate `synod-membership`, and the policies of a node.
-#[cfg(any(feature = "membership", feature = "raft"))]
-pub mod membership {
-    pub use synod_membership::*;
-
-    #[cfg(feature = "raft")]
-    pub use crate::policy::*;
-}
 
 /// Tests the examples on these pages.
 #[cfg(all(doctest, unix, feature = "paxos"))]

@@ -23,12 +23,12 @@ mod locks;
 #[path = "../../xtask/kit/nodes/log.rs"]
 mod log;
 mod members;
+mod membership;
 mod node;
 #[path = "../../xtask/kit/nodes/mod.rs"]
 mod nodes;
 mod observe;
 mod open;
-mod policy;
 mod registers;
 #[path = "../../xtask/kit/nodes/sum.rs"]
 mod sum;

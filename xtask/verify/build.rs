@@ -31,9 +31,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                 copy.write_tests("lease_rules.rs", &product, "../../lease/tests/rules")?;
             }
             _ => {
-                copy.write_with_user(&file, &product, "../../synod/src/policy/autopilot.rs".as_ref())?;
+                copy.write_with_user(&file, &product, "../../synod/src/membership/autopilot.rs".as_ref())?;
                 copy.write_tests("membership_rules.rs", &product, "../../membership/tests/rules")?;
-                let rules = "../../synod/tests/policy/autopilot";
+                let rules = "../../synod/tests/membership/autopilot";
                 copy.write_tests("autopilot_rules.rs", "synod::membership", rules)?;
             }
         }

@@ -22,9 +22,8 @@ mod shards;
 mod split;
 
 pub use conformance::conformance;
-pub use interface::{LockStore, Stored};
+pub use interface::{LockStore, Stored, Subkeys};
 #[cfg(any(feature = "postgres", feature = "sqlx-postgres"))]
 pub use postgres::{Postgres, PostgresBuilder};
 #[cfg(feature = "redis")]
 pub use redis::{Redis, RedisBuilder};
-pub use split::Subkeys;

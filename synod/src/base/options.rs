@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::policy::autopilot::Goal;
+use crate::membership::autopilot::Goal;
 use synod_service::Format;
 use synod_tcp::Plaintext;
 use synod_transport::ids::NodeId;

@@ -1,7 +1,7 @@
 //! The safety check of a cluster: which groups can't do without a node? `Redundancy.tla` specifies it.
 //!
 //! Any node can answer that. It asks all members for their [inventories](inventory), combines them with its catalog into a [census], and passes
-//! each group to [`crate::policy::redundancy`]. Removals, the operator's "may I stop this node?", readiness, placement and the metrics all
+//! each group to [`crate::membership::redundancy`]. Removals, the operator's "may I stop this node?", readiness, placement and the metrics all
 //! use this one source, so they can't disagree.
 //!
 //! The catalog alone shows only the planned placement, and not a crashed or half-moved replica. Asking also

@@ -9,7 +9,7 @@ const SOURCES: &str = "synod/src/";
 /// From the bottom up.
 const LAYERS: &[&str] = &[
     "address",
-    "policy",
+    "membership",
     "base",
     "locks",
     "net",

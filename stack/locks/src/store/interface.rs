@@ -8,7 +8,6 @@ use synod_lease::cas::Moment;
 use tokio::time::timeout;
 
 use super::limits::LOCK_SIZE;
-use super::split::Subkeys;
 use crate::clock;
 use crate::error::LockError;
 
@@ -77,6 +76,28 @@ pub trait LockStore: Send + Sync + 'static {
     fn subkeys(&self, _key: u8) -> Option<Arc<dyn Subkeys>> {
         None
     }
+}
+
+/// The subkeys of one key in `Redis`, as a store with the same epoch. See [`LockStore::subkeys`].
+#[async_trait]
+pub trait Subkeys: LockStore {
+    /// Swaps `marker` into the key, and atomically sets the subkeys to `values`.
+    ///
+    /// # Errors
+    /// As for [`LockStore::compare_and_swap`].
+    async fn create(
+        &self,
+        key: u8,
+        read: &Stored,
+        marker: &[u8],
+        values: &[(u8, Vec<u8>)],
+    ) -> Result<bool, LockError>;
+
+    /// Reads all subkeys that have a value, or the key if it isn't split.
+    ///
+    /// # Errors
+    /// As for [`LockStore::read`].
+    async fn read_all(&self) -> Result<Vec<Stored>, LockError>;
 }
 
 /// The result of a read.

@@ -16,9 +16,8 @@ use redis::{
 };
 
 use super::connection::{CAPACITY, Call, from_micros, to_micros};
-use super::interface::{DEFAULT_MAX_TTL, LockStore, Stored, in_time};
+use super::interface::{DEFAULT_MAX_TTL, LockStore, Stored, Subkeys, in_time};
 use super::max_ttl::{self, MaxTtl};
-use super::split::Subkeys;
 use crate::environment::Environment;
 use crate::error::LockError;
 use errors::{check, failure};

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::contents::{key_of, subkey_of};
-use super::interface::LockStore;
+use super::interface::{LockStore, Subkeys};
 use super::shard::Shard;
-use super::split::Subkeys;
 use crate::error::LockError;
 
 /// Once a key has this many subkeys in memory, those without claims are forgotten.

@@ -7,38 +7,14 @@
 
 use std::collections::BTreeSet;
 
-use async_trait::async_trait;
-
 use super::contents::{Contents, subkey_of};
-use super::interface::{LockStore, Stored};
+use super::interface::{Stored, Subkeys};
 use crate::error::LockError;
 
 /// A key with more locks than this is split. Below a thousand locks in all, that hardly ever happens.
 const MAX_LOCKS: usize = 16;
 /// The first byte of a marker. Clients of release 7 take it for an unknown format, and grant nothing.
 const MARKER: u8 = 2;
-
-/// The subkeys of one key in `Redis`, as a store with the same epoch. See [`LockStore::subkeys`].
-#[async_trait]
-pub trait Subkeys: LockStore {
-    /// Swaps `marker` into the key, and atomically sets the subkeys to `values`.
-    ///
-    /// # Errors
-    /// As for [`LockStore::compare_and_swap`].
-    async fn create(
-        &self,
-        key: u8,
-        read: &Stored,
-        marker: &[u8],
-        values: &[(u8, Vec<u8>)],
-    ) -> Result<bool, LockError>;
-
-    /// Reads all subkeys that have a value, or the key if it isn't split.
-    ///
-    /// # Errors
-    /// As for [`LockStore::read`].
-    async fn read_all(&self) -> Result<Vec<Stored>, LockError>;
-}
 
 /// Whether the locks are in the subkeys of the key that was read, or in the key of the subkey that was read.
 pub(super) fn has_moved(stored: &Stored) -> bool {

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crate::policy::autopilot::Action;
+use crate::membership::autopilot::Action;
 use futures_util::future::BoxFuture;
 use synod_membership::configuration::{History, Member, StoreId};
 use synod_tcp::{Network, Peers, TcpError, TcpOptions, TcpTransport};

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::policy::autopilot::Action;
+use crate::membership::autopilot::Action;
 use synod_tcp::Peers;
 use synod_transport::ids::NodeId;
 use tokio::sync::watch;

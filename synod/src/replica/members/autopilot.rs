@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::policy::autopilot::{Action, Goal, Liveness, Node as Seen, View, advise};
+use crate::membership::autopilot::{Action, Goal, Liveness, Node as Seen, View, advise};
 use synod_membership::configuration::History;
 use synod_transport::ids::NodeId;
 use synod_transport::quorum::Situation;

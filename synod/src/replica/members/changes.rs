@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use crate::policy::autopilot::Action;
+use crate::membership::autopilot::Action;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use synod_membership::configuration::{Change, ChangeError, Configuration, Member, StoreId};

@@ -1,4 +1,4 @@
-//! Polls the nodes that have a priority, and hands the default group over to the best one. [`crate::policy::preference`] has the policy.
+//! Polls the nodes that have a priority, and hands the default group over to the best one. [`crate::membership::preference`] has the policy.
 //!
 //! A node learns from its [probes](super::probe) who has a priority. As long as no node has one, this task sends nothing.
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::policy::preference::{Health, Preference};
+use crate::membership::preference::{Health, Preference};
 use synod_membership::configuration::Configuration;
 use synod_transport::ids::{Incarnation, NodeId};
 use synod_transport::time::Instant;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::policy::redundancy::{Condition, ReplicaHealth, check, condition};
+use crate::membership::redundancy::{Condition, ReplicaHealth, check, condition};
 use synod_membership::configuration::Configuration;
 use synod_transport::ids::NodeId;
 use synod_transport::quorum::NodeSet;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::policy::redundancy::Condition;
+use crate::membership::redundancy::Condition;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

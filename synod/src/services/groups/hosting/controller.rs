@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use crate::policy::placement::{self, Placement, PlacementError, State, Step};
-use crate::policy::preference::Rank;
-use crate::policy::redundancy::Condition;
+use crate::membership::placement::{self, Placement, PlacementError, State, Step};
+use crate::membership::preference::Rank;
+use crate::membership::redundancy::Condition;
 use synod_membership::configuration::Configuration;
 use synod_transport::ids::NodeId;
 use tokio::sync::{mpsc, oneshot};

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 
-use crate::policy::placement::{Placement, State};
-use crate::policy::redundancy::{Condition, ReplicaHealth};
+use crate::membership::placement::{Placement, State};
+use crate::membership::redundancy::{Condition, ReplicaHealth};
 use synod_node::{Consistency, ReadError};
 use synod_transport::ids::NodeId;
 use synod_transport::store::StoreError;

@@ -6,7 +6,7 @@
 //! | mark all replicas but the best as damaged | No other replica can be chosen any more, so the next attempt continues with this one |
 //! | let its node make it the only voter, if its log still ends there | The group serves, and placement replaces the other replicas |
 
-use crate::policy::redundancy::Condition;
+use crate::membership::redundancy::Condition;
 use synod_transport::ids::{LogIndex, NodeId, Position};
 use tokio::sync::oneshot;
 

@@ -10,7 +10,7 @@
 //!
 //! Each node polls the nodes that have a priority about once per election timeout, itself included, and tells its
 //! [`Preference`] the answers. The leader of a single group then asks for a [`successor`](Preference::successor). With
-//! many groups, [`placement`](crate::policy::placement) takes each node's [`Rank`], and each leader checks the plan with
+//! many groups, [`placement`](crate::membership::placement) takes each node's [`Rank`], and each leader checks the plan with
 //! [`permits`](Preference::permits).
 //!
 //! ```

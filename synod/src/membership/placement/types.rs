@@ -2,7 +2,7 @@
 
 use synod_transport::ids::NodeId;
 
-use crate::policy::preference::Rank;
+use crate::membership::preference::Rank;
 
 /// What a node can do for its groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

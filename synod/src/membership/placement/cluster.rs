@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use synod_transport::ids::NodeId;
 
 use super::types::{Group, Node, State};
-use crate::policy::preference;
+use crate::membership::preference;
 
 #[derive(Clone, Debug)]
 pub(super) struct Cluster {
