@@ -366,6 +366,16 @@ impl Observer {
         self.own.insert(claim.id, Holder::new(sent, claim.ttl, Options::default()));
     }
 
+    /// Takes over the epoch and the valid leases that the observer of a [part](StoredClaims::filter) of this record knows.
+    pub fn absorb(&mut self, part: &Self, now: Reading) {
+        if part.epoch.is_some_and(|(new, _)| self.epoch.is_none_or(|(old, _)| old != new)) {
+            self.epoch = part.epoch;
+            self.seen.clear();
+        }
+        self.own.extend(part.own.iter().map(|(id, holder)| (*id, holder.clone())));
+        self.own.retain(|_, holder| !holder.left(now).is_zero());
+    }
+
     /// Whether it is time to renew a claim of this client. Waiting claims need that too.
     pub fn is_due(&self, id: Id, now: Reading) -> bool {
         self.own.get(&id).is_none_or(|holder| holder.due_in(now).is_zero())

@@ -106,6 +106,33 @@ async fn clients_exclude_each_other_after_a_split_is_undone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_holder_outlasts_the_loss_of_a_split() {
+    const TTL: Duration = Duration::from_secs(4);
+    let mut server = soon(Server::old(Kind::Redis, &[])).await;
+    let locks = Kind::Redis.locks(server.address, TTL).await;
+    let lock = locks.try_lock("a").await.unwrap();
+    server.redis("SAVE").unwrap();
+    let _held = crowd(&locks, neighbours().take(16)).await;
+    assert!(is_split(&server));
+    // By then, only renewals in the subkey keep the lease valid.
+    timeout(TTL, lock.lost()).await.unwrap_err();
+
+    server.restart().await;
+    assert!(!is_split(&server));
+    timeout(TTL, lock.lost()).await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_can_forbid_splits_while_clients_run() {
+    let server = soon(Server::old(Kind::Redis, &[])).await;
+    let locks = Kind::Redis.locks(server.address, LONG).await;
+    let _held = crowd(&locks, neighbours().take(16)).await;
+    server.redis("HSET synod:locks split no").unwrap();
+    let _lock = locks.try_lock("a").await.unwrap();
+    assert!(!is_split(&server));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn contenders_take_turns_while_their_key_is_split() {
     let server = soon(Server::old(Kind::Redis, &[])).await;
     let names = Vec::from_iter(neighbours().take(40).map(|name| (name, Arc::new(AtomicU64::new(0)))));

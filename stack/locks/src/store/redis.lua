@@ -87,7 +87,7 @@ if operation == 'swap' then
   local id = known or ''
   local is_known = history ~= '' and string.sub(id, -#history) == history
     or id == (field(redis.call('INFO', 'server'), 'run_id') or '') .. history
-  if not is_known or epoch ~= ARGV[4] or (value or '') ~= ARGV[5] or rival() then
+  if not is_known or epoch ~= ARGV[4] or (value or '') ~= ARGV[5] or rival() or ARGV[8] and split ~= 'yes' then
     return status('conflict')
   end
   if not max_ttl then

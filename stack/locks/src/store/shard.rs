@@ -15,7 +15,7 @@ use std::time::Duration;
 use synod_lease::cas::{Moment, Observer};
 use synod_lease::holder::Reading;
 use synod_lease::table::{Id, Operation};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
@@ -47,6 +47,8 @@ const GUESS_SIZE: usize = 4096;
 pub(super) struct Shard {
     pub(super) key: u8,
     pub(super) store: Arc<dyn LockStore>,
+    /// Limits the additions that all subkeys have under way.
+    admission: Option<Arc<Semaphore>>,
     inbox: Mutex<Inbox>,
     known: Mutex<Known>,
     /// Notified when a waiting claim has moved.
@@ -108,13 +110,23 @@ struct Conflicts {
 impl Shard {
     pub(super) fn new(key: u8, store: Arc<dyn LockStore>) -> Self {
         let (inbox, known) = (Mutex::default(), Mutex::default());
-        Self { key, store, inbox, known, moved: Notify::new(), stalled: Notify::new() }
+        Self { key, store, admission: None, inbox, known, moved: Notify::new(), stalled: Notify::new() }
     }
 
     /// A shard that goes on with what this one knows of the leases.
-    pub(super) fn for_subkey(&self, subkey: u8, store: Arc<dyn LockStore>) -> Self {
+    pub(super) fn for_subkey(
+        &self,
+        subkey: u8,
+        store: Arc<dyn LockStore>,
+        admission: Arc<Semaphore>,
+    ) -> Self {
         let known = Known { observer: lock(&self.known).observer.clone(), ..Known::default() };
-        Self { known: Mutex::new(known), ..Self::new(subkey, store) }
+        Self { known: Mutex::new(known), admission: Some(admission), ..Self::new(subkey, store) }
+    }
+
+    /// Keeps what the shard of a subkey has learned, before that is dropped.
+    pub(super) fn absorb(&self, subkey: &Self) {
+        lock(&self.known).observer.absorb(&lock(&subkey.known).observer, clock::read());
     }
 
     /// Whether the record had claims when it was last seen.
@@ -127,6 +139,10 @@ impl Shard {
         self: &Arc<Self>,
         request: &Arc<Request>,
     ) -> Result<Option<Outcome>, LockError> {
+        let _permit = match self.admission.as_ref().filter(|_| request.effect().is_limited()) {
+            Some(admission) => Some(admission.acquire().await.map_err(|error| unavailable(&error))?),
+            None => None,
+        };
         let (answer, answered) = oneshot::channel();
         let has_task = {
             let mut inbox = lock(&self.inbox);
