@@ -13,20 +13,19 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! use synod_membership::detector::{Heartbeats, Timeout};
-//! use synod_transport::{ids::NodeId, time::Instant};
+//! use synod_membership::detector::{Heartbeats, Instant, Timeout};
 //!
-//! let mut peers = Heartbeats::new(Duration::from_secs(1), || Timeout::new(Duration::from_secs(3)));
-//! let (one, two) = (NodeId::new(1), NodeId::new(2));
-//! for second in 0..10 {
-//!     let now = Instant::from_millis(second * 1000);
-//!     peers.heard(one, now);
-//!     if second < 5 {
-//!         peers.heard(two, now);
+//! let timeout = Duration::from_secs(3);
+//! let mut peers = Heartbeats::new(Duration::from_secs(1), move || Timeout::new(timeout));
+//! for elapsed in (0..10).map(Duration::from_secs) {
+//!     let now = Instant::ZERO.plus(elapsed); // on a real clock, pass `started.elapsed()`
+//!     peers.heard("one", now);
+//!     if elapsed.as_secs() < 5 {
+//!         peers.heard("two", now);
 //!     }
 //!     peers.check(now);
 //! }
-//! assert_eq!(peers.failed().collect::<Vec<_>>(), [two]);
+//! assert_eq!(peers.failed().collect::<Vec<_>>(), ["two"]);
 //! ```
 
 mod accrual;
@@ -41,7 +40,7 @@ use std::sync::Arc;
 pub use accrual::Accrual;
 pub use accusations::Accusations;
 use synod_traits::ids::NodeId;
-use synod_traits::time::Instant;
+pub use synod_traits::time::Instant;
 
 /// Decides when a silent peer counts as failed.
 pub trait Detector {
@@ -129,7 +128,8 @@ impl<D: Detector, K: Ord + Clone> Heartbeats<D, K> {
         core::mem::take(&mut self.paused)
     }
 
-    /// The peers that had failed at the last check, in ascending order.
+    /// The peers that had failed at the last check, in ascending order. A peer stays in this list until it is
+    /// heard again or [removed](Self::remove).
     pub fn failed(&self) -> impl Iterator<Item = K> {
         self.detectors.iter().filter(|(_, (_, failed))| *failed).map(|(peer, _)| peer.clone())
     }
