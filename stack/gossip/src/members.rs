@@ -60,6 +60,8 @@ impl Members {
     /// Joins the others of a group, or waits for them. Every instance needs an `id` of its own: a number, or a name such as its host's. It listens
     /// on `listen`, with UDP and TCP, and `seeds` are the addresses of some others. All instances can have the same list.
     ///
+    /// A seed is a `SocketAddr`, or text of the form `host:port`. For no seeds, pass `[""; 0]`.
+    ///
     /// Returns as soon as this instance has the values of the members that have answered. It waits up to a second for an answer, and
     /// up to two more for the values. The search for others never ends.
     ///
@@ -67,7 +69,7 @@ impl Members {
     ///
     /// # Errors
     /// When the address can't be used.
-    pub async fn join<S: Into<String>>(
+    pub async fn join<S: ToString>(
         group: impl Into<String>,
         id: impl ToString,
         listen: impl Into<String>,
@@ -152,7 +154,7 @@ impl Members {
         self.view.borrow().members.values().cloned().collect()
     }
 
-    /// The id of this instance.
+    /// The id of this instance. Its entry in the [`list`](Self::list) has `member.id.get() == members.id()`.
     pub const fn id(&self) -> u64 {
         self.id.get()
     }
@@ -218,8 +220,8 @@ impl Members {
     }
 
     /// The value of a key, as far as this instance knows.
-    pub fn value(&self, key: &[u8]) -> Option<Bytes> {
-        self.view.borrow().values.get(key).map(|entry| entry.value.clone())
+    pub fn value(&self, key: impl AsRef<[u8]>) -> Option<Bytes> {
+        self.view.borrow().values.get(key.as_ref()).map(|entry| entry.value.clone())
     }
 
     /// All values, sorted by key.
@@ -231,8 +233,8 @@ impl Members {
     ///
     /// # Errors
     /// When the member is unknown or not dead, or this instance has stopped.
-    pub async fn forget(&self, id: u64) -> Result<(), MembersError> {
-        self.command(Command::Forget(NodeId::new(id))).await
+    pub async fn forget(&self, id: impl Into<NodeId>) -> Result<(), MembersError> {
+        self.command(Command::Forget(id.into())).await
     }
 
     /// Says goodbye, so that the others don't have to find out, and stops the instance for all handles. That takes a period at most.

@@ -58,7 +58,7 @@ pub struct MemberOptions {
 impl MemberOptions {
     /// The default options for a member of the named group. `id` is a number, or a name whose hash becomes the id.
     #[expect(clippy::needless_pass_by_value, reason = "callers pass numbers and `&str`")]
-    pub fn new<S: Into<String>>(
+    pub fn new<S: ToString>(
         group: impl Into<String>,
         id: impl ToString,
         listen: impl Into<String>,
@@ -69,7 +69,7 @@ impl MemberOptions {
             id: id_of(&name).get(),
             name: if name.parse::<u64>().is_ok() { String::new() } else { name },
             listen: listen.into(),
-            seeds: seeds.into_iter().map(Into::into).collect(),
+            seeds: seeds.into_iter().map(|seed| seed.to_string()).collect(),
             advertise: None,
             cluster: group.into(),
             keys: None,

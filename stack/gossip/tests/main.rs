@@ -7,13 +7,12 @@ mod hosts;
 use std::net::{TcpListener, UdpSocket};
 use std::time::Duration;
 
-use synod_gossip::{Event, Keys, MemberOptions, Members};
+use synod_gossip::{Change, Event, Keys, MemberOptions, Members};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 fn options(id: impl ToString, seeds: &[&Members]) -> MemberOptions {
-    let mut options =
-        MemberOptions::new("test", id, "127.0.0.1:0", seeds.iter().map(|it| it.address().to_string()));
+    let mut options = MemberOptions::new("test", id, "127.0.0.1:0", seeds.iter().map(|it| it.address()));
     options.period = Duration::from_millis(50);
     options
 }
@@ -111,6 +110,20 @@ async fn members_are_listed_under_their_names() {
     assert_eq!(listed, [(2, String::new()), (one.id(), "orders-a".to_owned())]);
     assert!(one.set_metadata(vec![0; 504]).await.is_err());
     one.set_metadata(vec![0; 503]).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_member_that_has_left_is_forgotten_by_the_id_in_its_event() {
+    let mut web = Members::start(options("web", &[])).await.unwrap();
+    let cache = Members::start(options("cache", &[&web])).await.unwrap();
+    cache.set("ttl", "60").await.unwrap();
+    assert_eq!(cache.value("ttl").unwrap(), "60");
+    event(&mut web, |it| matches!(it, Event::Value(_))).await;
+    cache.leave().await;
+    let left = event(&mut web, |it| matches!(it, Event::Member(Change::Left, _))).await;
+    let Event::Member(_, member) = left else { unreachable!() };
+    web.forget(member.id).await.unwrap();
+    assert_eq!(Vec::from_iter(web.list().iter().map(|it| it.id.get())), [web.id()]);
 }
 
 #[tokio::test]
