@@ -55,8 +55,21 @@ impl<M: ReplicatedLog<Static>, S: LogStore> RawNode<M, S> {
     /// # Errors
     /// If the ids are invalid or differ from those of the first start, or the log needs a snapshot.
     pub fn new(id: u64, members: impl IntoIterator<Item = u64>, store: S) -> Result<Self, OpenError> {
+        Self::with_config(Config::new(id.into()), members, store)
+    }
+
+    /// Like [`new`](Self::new), with other settings, such as a shorter election timeout. Start with
+    /// `Config::new(id.into())`, and change its fields.
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new), or if the settings are invalid.
+    pub fn with_config(
+        config: Config,
+        members: impl IntoIterator<Item = u64>,
+        store: S,
+    ) -> Result<Self, OpenError> {
         let members = Static::new(Members::new(members.into_iter().map(NodeId::new))?);
-        Self::with_machine(M::restore(Config::new(id.into()), members, &store.summary())?, store)
+        Self::with_machine(M::restore(config, members, &store.summary())?, store)
     }
 }
 
@@ -158,7 +171,8 @@ impl<M: Machine, S: LogStore> RawNode<M, S> {
         Ok(self.outputs.pop_front())
     }
 
-    /// The protocol, which knows for example its role or the members.
+    /// The protocol, which knows for example its role or the members. With Multi-Paxos, import
+    /// [`ReplicatedLog`] to call `role` or `leader`.
     pub fn machine(&self) -> &M {
         self.host.machine()
     }

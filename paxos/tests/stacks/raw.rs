@@ -10,7 +10,7 @@ use synod_raft::Raft;
 use synod_transport::ids::{NodeId, Tag};
 use synod_transport::machine::{Machine, Refusal};
 use synod_transport::quorum::{Members, Static};
-use synod_transport::replication::ReplicatedLog;
+use synod_transport::replication::{Config, ReplicatedLog};
 use synod_transport::store::{LogStore, MemLogStore};
 use synod_transport::{OpenError, Output, RawNode};
 use synod_wal::WalStore;
@@ -131,6 +131,18 @@ fn a_restart_applies_the_log_from_the_disk<L: ReplicatedLog<Static>>() {
     assert_eq!(run([1, 2, 3], "first").unwrap(), ["first"]);
     assert!(matches!(run([1, 2, 4], "edited"), Err(OpenError::Restore(_))));
     assert_eq!(run([1, 2, 3], "second").unwrap(), ["first", "second"]);
+}
+
+#[test]
+fn a_node_campaigns_after_its_configured_election_timeout() {
+    let mut config = Config::new(1.into());
+    config.election_timeout = Duration::from_secs(60);
+    let mut node = RawNode::<MultiPaxos, _>::with_config(config, 1..=3, MemLogStore::new()).unwrap();
+    let mut sends_at = |second| {
+        node.tick(Duration::from_secs(second)).unwrap();
+        std::iter::from_fn(|| node.next_output().unwrap()).any(|it| matches!(it, Output::Send { .. }))
+    };
+    assert_eq!([0, 59, 120].map(&mut sends_at), [false, false, true]);
 }
 
 #[test]
