@@ -16,6 +16,8 @@
 //! A value is chosen once a quorum has accepted it with the same ballot. From then on, every proposer finds it in the promises of its own quorum,
 //! because the two quorums have an acceptor in common. And a proposer that finds a value must propose that one: see [`choose`].
 //!
+//! A *slot* is the position of an acceptor in the cluster, counted from 0. All nodes must use the same order.
+//!
 //! With the feature `serde`, messages and acceptors can be serialized. Here, one proposer reaches two of three acceptors:
 //!
 //! ```
