@@ -144,6 +144,18 @@ impl Ulid {
 
     /// Makes a random id at a time since 1970. It has no particular order among ids of the same millisecond.
     ///
+    /// ```
+    /// # #[cfg(feature = "std")] {
+    /// use std::time::{Duration, UNIX_EPOCH};
+    /// use synod_idgen::{Ulid, random::SystemRandom};
+    ///
+    /// let created = UNIX_EPOCH + Duration::from_secs(1_700_000_000);
+    /// let id = Ulid::random_at(created.duration_since(UNIX_EPOCH)?, &SystemRandom)?;
+    /// assert_eq!(UNIX_EPOCH + id.time(), created);
+    /// # }
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     /// [`UlidError::TimeOverflow`], [`UlidError::Random`].
     #[doc(alias = "from_datetime")]
@@ -177,7 +189,7 @@ impl Ulid {
         (self.as_u128() >> RANDOM_BITS) as u64
     }
 
-    /// The time since 1970.
+    /// The time since 1970. `UNIX_EPOCH + id.time()` is the `SystemTime`.
     #[doc(alias = "datetime")]
     pub const fn time(self) -> Duration {
         Duration::from_millis(self.unix_ms())
