@@ -10,3 +10,4 @@ pub mod table;
 pub mod wheel;
 
 pub use local::{Lease, Local, LocalError};
+pub use table::Refused;

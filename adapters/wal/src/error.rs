@@ -8,7 +8,7 @@ use std::path::PathBuf;
 #[non_exhaustive]
 pub enum WalError {
     /// Another log has this directory open, in this process or another one. Nothing was changed.
-    #[error("{0} is in use by another log; stop the node or the command that uses it first")]
+    #[error("{0} is in use by another store; stop the program that uses it first")]
     Locked(PathBuf),
     /// Durable data is damaged or missing. Nothing was changed. Restore the directory, or let the node join the cluster
     /// again as a new member. Never just delete the damaged part.

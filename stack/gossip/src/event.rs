@@ -1,7 +1,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use synod_membership::gossip::{Change, Entry, Member, News};
+use synod_membership::gossip::{Change, Entry, Member, News, State};
 use synod_udp::Mismatch;
 
 /// What has changed.
@@ -48,12 +48,14 @@ impl Event {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Member(_, it) if !it.name.is_empty() => {
-                write!(f, "member {} at {} is {}", it.name.escape_debug(), it.address, it.state)
+            Self::Member(_, it) => {
+                let name =
+                    if it.name.is_empty() { it.id.to_string() } else { it.name.escape_debug().to_string() };
+                let verb = if it.state == State::Left { "has" } else { "is" };
+                write!(f, "member {name} at {} {verb} {}", it.address, it.state)
             }
-            Self::Member(_, it) => write!(f, "member {} at {} is {}", it.id, it.address, it.state),
             Self::Forgotten(id) => write!(f, "member {id} is forgotten"),
-            Self::Value(entry) => write!(f, "member {} has set {}", entry.set_by, entry.key.escape_ascii()),
+            Self::Value(entry) => write!(f, "{} was set", entry.key.escape_ascii()),
             Self::Health(health) => write!(f, "this member's health is {health}, where 0 is good"),
             Self::Replaced => f.write_str("another process uses this member's id; start it with another one"),
             Self::Missed(count) => write!(f, "{count} events were dropped"),

@@ -322,7 +322,7 @@ async fn a_failed_recovery_says_why_and_leaves_the_directory_fit_for_a_restore()
     let _nodes = shell.cluster(1).await;
     shell.ok("backup monday").await;
     let error = shell.node("1").recover().await.unwrap_err().to_string();
-    assert!(error.contains("is in use by another log") && error.contains("stop the node"), "{error}");
+    assert!(error.contains("is in use by another store") && error.contains("stop the program"), "{error}");
 
     for directory in ["empty", "volume/lost+found", "parent/synod"] {
         fs::create_dir_all(shell.path(directory)).unwrap();
