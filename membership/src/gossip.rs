@@ -42,6 +42,7 @@ mod member;
 mod message;
 mod options;
 mod probing;
+mod recent;
 mod reconnect;
 mod release7;
 mod spread;

@@ -48,7 +48,7 @@ pub(super) enum Body {
     Values(Box<Values>),
 }
 
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Values {
     /// Sums up the values of the node that has made this message.
     pub(super) fingerprint: u64,

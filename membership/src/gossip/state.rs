@@ -13,6 +13,7 @@ use synod_traits::time::Instant;
 use super::member::{MAX_NAME, Member, State, Version, metadata_room, mix};
 use super::message::Packet;
 use super::options::Options;
+use super::recent::Recent;
 use super::spread::Spread;
 use super::store::Store;
 use super::table::{Change, Table};
@@ -172,6 +173,7 @@ pub struct Gossip {
     /// The earliest times for another broadcast of writes, and for another exchange of values.
     pub(super) next_writes: Instant,
     pub(super) next_summary: Instant,
+    pub(super) recent: Recent,
     /// The members that are known to run release 7.
     pub(super) of_release_7: BTreeSet<NodeId>,
     /// How many more messages will say something new about this node itself.
@@ -250,6 +252,7 @@ impl Gossip {
             first_unsent: None,
             next_writes: Instant::ZERO,
             next_summary: Instant::ZERO,
+            recent: Recent::default(),
             of_release_7: BTreeSet::new(),
             own_news: Self::sends(1),
             news: Spread::new(),

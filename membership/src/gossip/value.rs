@@ -18,7 +18,7 @@ pub const MAX_KEYS: usize = 256;
 const NOBODY: NodeId = NodeId::new(u64::MAX);
 
 /// A key and its value. If two nodes set it at the same time, one of the two values wins everywhere.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Entry {
     /// The key.
     pub key: Bytes,
@@ -31,7 +31,7 @@ pub struct Entry {
 }
 
 /// Names a process that has written values. Older processes sort first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct Origin {
     pub(super) started_ms: u64,
     /// Tells apart the processes that start together.
@@ -39,21 +39,21 @@ pub(super) struct Origin {
 }
 
 /// Names a write: its process, and its number among the writes of that process.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct Dot {
     pub(super) origin: Origin,
     pub(super) number: u64,
 }
 
 /// A value or a tombstone. It never changes.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Write {
     pub(super) dot: Dot,
     pub(super) entry: Entry,
 }
 
 /// Says that the writes of a process with the numbers from `first` through `last` are obsolete, except for those that the sender still has.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Slice {
     pub(super) origin: Origin,
     pub(super) first: u64,
