@@ -37,6 +37,22 @@ impl Gossip {
         }
     }
 
+    /// Whether this message of an exchange has just been handled. One that a node repeats in its next period is no copy.
+    pub(super) fn is_copy(&mut self, now: Instant, from: NodeId, body: &Body) -> bool {
+        let window = self.options.period / 2;
+        match body {
+            Body::Summary { buckets, is_answer } => {
+                !self.recent.insert((from, buckets, is_answer), now, window)
+            }
+            Body::Values(values) => {
+                // The same slices can be adopted once this node has the sender's keys.
+                let can_adopt = !values.slices.is_empty() && self.values.keys() == values.keys;
+                !self.recent.insert((from, values, can_adopt), now, window)
+            }
+            _ => false,
+        }
+    }
+
     pub(super) fn send_summary(&self, to: NodeId, is_answer: bool, effects: &mut Out) {
         effects.send(to, self.packet(Body::Summary { buckets: Box::new(*self.values.buckets()), is_answer }));
     }

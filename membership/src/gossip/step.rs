@@ -95,13 +95,9 @@ impl Gossip {
         let is_reconnect = matches!(body, Body::Ack { probe } if self.is_reconnect(probe));
         let values = body.values_fingerprint();
         let is_answer = is_sync || matches!(body, Body::Values(_));
-        // A summary that a node repeats in its next period is no copy.
-        let window = self.options.period / 2;
         match body {
             Body::News => {}
-            Body::Summary { buckets, is_answer }
-                if !self.recent.insert((from, &buckets, is_answer), now, window) => {}
-            Body::Values(values) if !self.recent.insert((from, &values), now, window) => {}
+            Body::Summary { .. } | Body::Values(_) if self.is_copy(now, from, &body) => {}
             // The sender is about to stop, so gossip would be wasted on it.
             Body::Ping { probe } if self.table.get(from).is_some_and(|it| it.state == State::Left) => {
                 self.send_own_record(from, Body::Ack { probe }, effects);
