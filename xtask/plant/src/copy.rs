@@ -61,7 +61,9 @@ impl SourceCopy<'_> {
         let user = file.file_stem().unwrap_or_default().display();
         let declare =
             |module: &str, text| if module.is_empty() { format!("{text}pub mod {user};\n") } else { text };
-        let use_copy = |_: &str, text: String| text.replace(&format!("{product}::"), "crate::");
+        // The examples in the module's documentation would need its own crate.
+        let use_copy =
+            |_: &str, text: String| text.replace(&format!("{product}::"), "crate::").replace("//!", "//");
         self.write_all(name, product, &[], |to| {
             Ok(self.copy(Path::new(self.source), to, "", &declare)?
                 + self.copy_file(file, to, "", &use_copy)?)
