@@ -172,10 +172,11 @@ fn a_lost_replacement() -> Result<(), String> {
     require(deleted.is_none(), || format!("nobody has deleted the key: {deleted:?}"))
 }
 
-/// Node 2 has the first and the third write of node 1, and node 3 only the second. Then the writer is gone, and node 4 syncs with node 2.
+/// Node 2 has all writes of node 1 except that of "b", and node 3 has only that one. Then the writer is gone, and node 4 syncs with node 2.
+/// It must adopt node 2's slices, because the first write of "a" is obsolete.
 fn a_missed_write() -> Result<(), String> {
     let mut group = Group::new(3);
-    for (key, misses) in [("a", 3), ("b", 2), ("c", 3)] {
+    for (key, misses) in [("a", 3), ("a", 3), ("b", 2), ("c", 3)] {
         group.heal();
         group.divide(&[2], &[3]);
         group.divide(&[1], &[misses]);
