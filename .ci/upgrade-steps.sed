@@ -9,6 +9,10 @@
 
 # `Local` of synod-lease reads the clock itself.
 /synod_lease::local/ { s/, System\.monotonic\(\)\)/)/g; s/\(System\.monotonic\(\), /(/g }
+/synod_lease::local/ { s/(Local::open\([^;]*), clock\.monotonic\(\)\)/\1)/g; s/locks\.apply\(sent, /locks.apply(/g }
+
+# A lease's `term` is its `ttl`.
+/synod_lease/ s/claim\.term\b/claim.ttl/g
 
 # A group of synod-gossip has a name.
 s/Members::join\(id\.parse\(\)\?,/Members::join(id,/
