@@ -131,7 +131,10 @@ fn the_commands_in_the_page_on_backups_recover_a_stopped_node() {
     let (_, http, mut node) = start(&mut site, "", "error");
     site.wait_for(200, &format!("-X PUT -d v http://localhost:{http}/kv/k"));
     let running = site.server("recover --data data").output().unwrap();
-    assert!(String::from_utf8_lossy(&running.stderr).contains("stop the node"), "{running:?}");
+    assert!(
+        String::from_utf8_lossy(&running.stderr).contains("stop the program that uses it"),
+        "{running:?}"
+    );
     node.terminate().unwrap();
 
     let page = include_str!("../../../../docs/backups.md");
