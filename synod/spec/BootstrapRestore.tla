@@ -6,8 +6,8 @@
    A second round finds a host that has joined another cluster during the first one. A stopped member of a cluster with
    several nodes never starts again. *)
 
-(* Assumptions: no node runs where a connection is refused, and the old cluster doesn't stop by the rule of
-   Rivalry. *)
+(* Assumptions: no node runs where a connection is refused, and each host has the fact for which Rivalry
+   makes it wait. *)
 
 EXTENDS Naturals
 

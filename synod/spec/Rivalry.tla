@@ -1,159 +1,151 @@
 -------------------------------- MODULE Rivalry --------------------------------
-(* An operator restores or recovers hosts while nodes of earlier clusters may return. A cluster stops for a later one
-   only if that was started on the host of a current member. At its first start, a restored node waits while it reaches
-   a working cluster whose member it would replace, and no quorum stops for a node that waits.
+(* Only facts create or stop a cluster. An old cluster may grow from one node, while an operator empties disks, restores one
+   host from a backup that may be outdated, and may declare the old cluster lost. Any process can crash.
 
-   A partition is any choice of the nodes that answer. A node may have missed its cluster's latest change of the
-   members. With MayMissSeveral it may have missed more. Then it can take a trial on a removed host for a takeover,
-   because nothing that it reaches differs, and its cluster undoes that stop. *)
+   Each request has an outcome of its own: an answer, silence, or a reset. So links can fail in one direction, and a firewall can
+   reset the connections to a node that runs.
 
-(* Assumptions: the clocks of the restored hosts are correct, a first start asks all nodes in one step, and no
-   beacon is late. There are no cluster names and no uncommitted configurations. *)
+   Assumptions: a round asks all hosts in one step, old nodes know their current members, an emptied disk doesn't return, the
+   new cluster removes its emptied members, and there are no cluster names. BootstrapRestore covers restores on several hosts. *)
 
 EXTENDS Integers, FiniteSets
 
-CONSTANTS N, MaxRestores, MaxChanges,
-          Release5  \* the clusters that run release 5
+CONSTANTS N, MaxWipes
 
 Hosts == 1..N
-Original == 0
-Clusters == Original..MaxRestores  \* in the order of their creation, and so of their log indexes
-None == -1
+Outcomes == {"answer", "silence", "reset"}
 
-VARIABLES node,     \* per host: its cluster, its configuration with a version, whether it runs, whether it is restored and
-                    \* has never run, and for whom it has stopped
-          members,  \* per cluster: the committed members
-          host,     \* per cluster: where it was restored
-          changes,
-          stops,    \* for the invariants: who has stopped for whom, and whether that had replaced a member
-          harmed    \* for the invariants: whether a first start has ignored a working cluster that it reached, or such a
-              \* cluster has stopped for one that can't serve
+VARIABLES disk,      \* per host: "old", "empty", "restored" until it first serves, "new", or "second" if an empty node has created a cluster
+          up,        \* the hosts whose process runs, also if it only waits
+          stopped,   \* the hosts that have stored that they stopped for the other cluster
+          members,   \* of the old cluster
+          isLone,    \* whether the settings of host 1 create a cluster when its disk is empty
+          backup,    \* the members that the backup names
+          known,     \* the sets of old voters that the restored host has stored
+          declared,
+          wipes,
+          harm       \* for the invariants: what has gone wrong
 
-vars == <<node, members, host, changes, stops, harmed>>
+vars == <<disk, up, stopped, members, isLone, backup, known, declared, wipes, harm>>
 
-Node(c, view) == [cluster |-> c, view |-> view, version |-> 0, runs |-> FALSE, waits |-> FALSE, lostTo |-> None]
-Running(c) == {h \in Hosts : node[h].runs /\ node[h].cluster = c}
-MayMissSeveral == FALSE
+With(kind) == {h \in Hosts : disk[h] = kind}
+Serving(kind) == (With(kind) \cap up) \ stopped
 IsMajority(some, all) == 2 * Cardinality(some \cap all) > Cardinality(all)
-Works(c, some) == IsMajority({h \in some \cap Running(c) : node[h].view = members[c]}, members[c])
+IsLost(voters, gone) == ~IsMajority(voters \ gone, voters)
+OldWorks == IsMajority(Serving("old"), members)
+NewWorks == IsMajority(Serving("new"), With("new"))
+Harm(condition, what) == harm' = IF condition THEN harm \cup {what} ELSE harm
 
 ---------------------------------------------------------------------------------
 (* The rules. RivalryFaults has a wrong version of each. *)
 
-IsLater(new, old) == new > old
-IsMember(g, h) == g \in node[h].view
-IsCurrent(silent, remaining) == ~IsMajority(silent, remaining)
-IsNewer(g, h) == node[g].version > node[h].version
-HeedsServingTime == FALSE
-(* A restored node asks the hosts in its list, and those that send it beacons because they miss a member there. *)
-IsAsked(g, h, list) == g \in list \/ h \in node[g].view
-HasQuorum(g) == IsMajority(Running(node[g].cluster), node[g].view)
-CanServe(g) == HasQuorum(g)
-IsQuorum(answering, h) == IsMajority(answering, node[h].view)
-(* A host that runs without data says so, also with `join_only`. *)
-IsDiscarded(c) == node[host[c]].runs /\ node[host[c]].cluster # c
+Admits == ~isLone
+IsGone(g, outcome, kind) == outcome = "answer" /\ g \in up /\ disk[g] # kind
+AfterHearing(sets) == sets \cup {members}
+AcceptsDeclaration(heard) == ~(heard # {} /\ OldWorks)
+IsReplaced(running) == declared \/ IsLost(members, running \cup Serving("empty"))
+Yields == ~declared
 
 ---------------------------------------------------------------------------------
 
 Init ==
-    /\ node = [h \in Hosts |-> Node(Original, Hosts)]
-    /\ members = [c \in Clusters |-> IF c = Original THEN Hosts ELSE {}]
-    /\ host = [c \in Clusters |-> None] /\ changes = 0 /\ stops = {} /\ harmed = FALSE
+    /\ members \in {{1}, Hosts} /\ isLone = (members = {1})
+    /\ disk = [h \in Hosts |-> IF h \in members THEN "old" ELSE "empty"]
+    /\ up = {} /\ stopped = {} /\ backup = {} /\ known = {} /\ declared = FALSE /\ wipes = 0 /\ harm = {}
 
-IsRefuted(h) == \E g \in Running(node[h].cluster) : h \in node[g].view /\ IsNewer(g, h) /\ ~IsMember(host[node[h].lostTo], g)
+Toggle(h) ==
+    /\ up' = IF h \in up THEN up \ {h} ELSE up \cup {h}
+    /\ UNCHANGED <<disk, stopped, members, isLone, backup, known, declared, wipes, harm>>
 
-Start(h) ==
-    /\ ~node[h].runs /\ ~node[h].waits /\ (node[h].lostTo # None => IsDiscarded(node[h].lostTo) \/ IsRefuted(h))
-    /\ node' = [node EXCEPT ![h].runs = TRUE, ![h].lostTo = None]
-    /\ UNCHANGED <<members, host, changes, stops, harmed>>
+ChangeSettings == 1 \notin up /\ isLone' = FALSE /\ UNCHANGED <<disk, up, stopped, members, backup, known, declared, wipes, harm>>
 
-(* The first start of a restored node, which reaches only some hosts. Its list names all hosts, or only itself. *)
-FirstStart(h, reached, list) ==
-    LET own == node[h].cluster
-        Objects(g) == node[g].runs /\ IsLater(own, node[g].cluster) /\ IsMember(h, g) /\ HasQuorum(g)
-    IN  /\ node[h].waits /\ \A g \in reached : IsAsked(g, h, list) => ~Objects(g)
-        /\ node' = [node EXCEPT ![h].runs = TRUE, ![h].waits = FALSE]
-        /\ harmed' = (harmed \/ \E old \in Clusters : old < own /\ h \in members[old] /\ Works(old, reached))
-        /\ UNCHANGED <<members, host, changes, stops>>
+(* An empty node joins the old cluster, and replaces the member that it may have been. *)
+JoinOld(h) ==
+    /\ h \in Serving("empty") /\ OldWorks /\ (members = {1} => Admits)
+    /\ disk' = [disk EXCEPT ![h] = "old"] /\ members' = members \cup {h}
+    /\ UNCHANGED <<up, stopped, isLone, backup, known, declared, wipes, harm>>
 
-Crash(h) == node' = [node EXCEPT ![h].runs = FALSE] /\ UNCHANGED <<members, host, changes, stops, harmed>>
+JoinNew(h) ==
+    /\ h \in Serving("empty") /\ NewWorks /\ disk' = [disk EXCEPT ![h] = "new"]
+    /\ UNCHANGED <<up, stopped, members, isLone, backup, known, declared, wipes, harm>>
 
-Restore(h, c) ==
-    /\ c # Original /\ members[c] = {} /\ members[c - 1] # {} /\ ~node[h].runs
-    /\ node' = [node EXCEPT ![h] = [Node(c, {h}) EXCEPT !.waits = c \notin Release5]]
-    /\ members' = [members EXCEPT ![c] = {h}] /\ host' = [host EXCEPT ![c] = h]
-    /\ UNCHANGED <<changes, stops, harmed>>
+(* No call of another node need arrive. *)
+Found ==
+    /\ isLone /\ 1 \in Serving("empty") /\ disk' = [disk EXCEPT ![1] = "second"]
+    /\ UNCHANGED <<up, stopped, members, isLone, backup, known, declared, wipes, harm>>
 
-(* The stopped host h gets this data, and the running nodes of c commit the new members. *)
-Change(c, new, h, data) ==
-    /\ changes < MaxChanges /\ ~node[h].runs /\ Running(c) # {}
-    /\ \A g \in Hosts : node[g].cluster = c /\ ~MayMissSeveral => node[g].view = members[c]
-    /\ LET learn(it) == IF it.cluster = c THEN [it EXCEPT !.view = new, !.version = changes + 1] ELSE it
-       IN  node' = [g \in Hosts |-> IF g = h THEN learn(data) ELSE IF node[g].runs THEN learn(node[g]) ELSE node[g]]
-    /\ members' = [members EXCEPT ![c] = new] /\ changes' = changes + 1
-    /\ UNCHANGED <<host, stops, harmed>>
-
-Join(h, c) == node[h].cluster # c /\ Change(c, members[c] \cup {h}, h, Node(c, members[c] \cup {h}))
-Remove(h, c) == h \in members[c] /\ IsMajority(Running(c), members[c] \ {h}) /\ Change(c, members[c] \ {h}, h, Node(None, {}))
 Wipe(h) ==
-    /\ changes < MaxChanges /\ \E stop \in stops : stop.for = node[h].cluster
-    /\ node' = [node EXCEPT ![h] = Node(None, {})] /\ changes' = changes + 1
-    /\ UNCHANGED <<members, host, stops, harmed>>
+    /\ wipes < MaxWipes /\ wipes' = wipes + 1 /\ h \notin up
+    /\ disk' = [disk EXCEPT ![h] = "empty"] /\ stopped' = stopped \ {h}
+    /\ UNCHANGED <<up, members, isLone, backup, known, declared, harm>>
 
-Stop(h, c) ==
-    /\ node' = [node EXCEPT ![h].runs = FALSE, ![h].lostTo = IF c = Original THEN None ELSE c]
-    /\ stops' = stops \cup {[of |-> node[h].cluster, for |-> c, replaced |-> host[c] \in members[node[h].cluster]]}
-    /\ UNCHANGED <<members, host, changes>>
+BackUp == backup = {} /\ backup' = members /\ UNCHANGED <<disk, up, stopped, members, isLone, known, declared, wipes, harm>>
 
-(* Node h dials a missing member and finds the cluster c. A node of release 5 doesn't ask its other members. *)
-Meet(h, c) ==
-    LET own == node[h].cluster
-        remaining == node[h].view \ {host[c]}
-        waits == node[host[c]].waits
-    IN  /\ node[h].runs /\ own \notin {None, c} /\ c \notin Release5 /\ host[c] # None /\ node[host[c]].cluster = c
-        /\ IsLater(c, own) /\ IsMember(host[c], h)
-        /\ (node[host[c]].runs /\ CanServe(host[c])) \/ (waits /\ own \notin Release5)
-        /\ \E answering \in {it \in SUBSET Running(own) : h \in it} :
-               /\ own \in Release5 \/ ((\A g \in answering : IsMember(host[c], g)) /\ IsCurrent(remaining \ answering, remaining))
-               /\ waits => ~IsQuorum(answering, h)
-               /\ harmed' = (harmed \/ (~HasQuorum(host[c]) /\ (Works(own, answering) \/ Works(own, Hosts \ answering))))
-        /\ Stop(h, c)
+Restore(h) ==
+    /\ backup # {} /\ known = {} /\ h \in members \ up
+    /\ disk' = [disk EXCEPT ![h] = "restored"] /\ known' = {backup}
+    /\ UNCHANGED <<up, stopped, members, isLone, backup, declared, wipes, harm>>
 
-(* A cluster of release 5 claims to have been serving for longer. *)
-Contest(h, c) ==
-    /\ HeedsServingTime /\ c \in Release5 /\ Running(c) # {} /\ node[h].runs /\ node[h].cluster \notin {None, c}
-    /\ Stop(h, c) /\ UNCHANGED harmed
+(* An old node calls the restored one, or answers it. *)
+Hear(h) ==
+    /\ h \in Serving("restored") /\ Serving("old") # {} /\ known' = AfterHearing(known)
+    /\ Harm(members \notin known', "forgot")
+    /\ UNCHANGED <<disk, up, stopped, members, isLone, backup, declared, wipes>>
 
-Next == \E h \in Hosts :
-    \/ Start(h) \/ Crash(h) \/ Wipe(h)
-    \/ \E reached \in SUBSET Hosts, list \in {Hosts, {h}} : FirstStart(h, reached, list)
-    \/ \E c \in Clusters : Restore(h, c) \/ Join(h, c) \/ Remove(h, c) \/ Meet(h, c) \/ Contest(h, c)
+Declare(h, heard) ==
+    /\ h \in Serving("restored") /\ heard \subseteq Serving("old") /\ AcceptsDeclaration(heard)
+    /\ declared' = TRUE /\ Harm(heard # {} /\ OldWorks, "declared")
+    /\ UNCHANGED <<disk, up, stopped, members, isLone, backup, known, wipes>>
+
+(* A node that knows only outdated members may start too early. It stops nobody then, and yields. *)
+Proceed(h, outcome) ==
+    LET gone == {h} \cup {g \in Hosts : IsGone(g, outcome[g], "old")}
+    IN  /\ h \in Serving("restored") /\ (declared \/ \A voters \in known : h \in voters => IsLost(voters, gone))
+        /\ disk' = [disk EXCEPT ![h] = "new"]
+        /\ Harm(~declared /\ members \in known /\ IsMajority(With("old"), members), "started")
+        /\ UNCHANGED <<up, stopped, members, isLone, backup, known, declared, wipes>>
+
+(* An old node reaches a new one, which is connected to these members. *)
+Stop(h, running) ==
+    /\ h \in Serving("old") /\ NewWorks /\ running \subseteq Serving("new") /\ running \cap members # {} /\ IsReplaced(running)
+    /\ up' = up \ {h} /\ stopped' = IF declared THEN stopped \cup {h} ELSE stopped
+    /\ Harm(OldWorks /\ ~declared, "stopped")
+    /\ UNCHANGED <<disk, members, isLone, backup, known, declared, wipes>>
+
+Yield(h) ==
+    /\ With("new") = {h} /\ h \in Serving("new") \cap members /\ OldWorks /\ Yields
+    /\ up' = up \ {h} /\ stopped' = stopped \cup {h}
+    /\ UNCHANGED <<disk, members, isLone, backup, known, declared, wipes, harm>>
+
+(* A stopped node waits for the same fact about the cluster that has stopped it. *)
+Resume(h, outcome) ==
+    LET rival == IF disk[h] = "old" THEN "new" ELSE "old"
+        voters == IF rival = "old" THEN members ELSE With("new")
+    IN  /\ h \in stopped \cap up /\ IsLost(voters, {g \in Hosts : IsGone(g, outcome[g], rival)})
+        /\ stopped' = stopped \ {h} /\ Harm(IsMajority(With(rival), voters), "resumed")
+        /\ UNCHANGED <<disk, up, members, isLone, backup, known, declared, wipes>>
+
+Next ==
+    \/ ChangeSettings \/ Found \/ BackUp
+    \/ \E h \in Hosts :
+        \/ Toggle(h) \/ JoinOld(h) \/ JoinNew(h) \/ Wipe(h) \/ Restore(h) \/ Hear(h) \/ Yield(h)
+        \/ \E some \in SUBSET Hosts : Declare(h, some) \/ Stop(h, some)
+        \/ \E outcome \in [Hosts -> Outcomes] : Proceed(h, outcome) \/ Resume(h, outcome)
 Spec == Init /\ [][Next]_vars
 
 ---------------------------------------------------------------------------------
 
-StartsStopNoWorkingCluster == ~harmed
-ProceedsOnceStopped == \A h \in Hosts :
-    node[h].waits /\ (\A g \in Hosts : node[g].runs => h \notin node[g].view) => ENABLED FirstStart(h, Hosts, Hosts)
-StrangersStopNobody == \A it \in stops : it.replaced \/ it.of \in Release5
-AtMostOneSideStops == \A a, b \in stops : ~(a.of = b.for /\ a.for = b.of)
+StartsOnlyOnAFact == harm \cap {"started", "forgot"} = {}
+NoDeclarationWhileHeardToWork == "declared" \notin harm
+NoWorkingMajorityStopsUndeclared == "stopped" \notin harm
+StaysStopped == "resumed" \notin harm
+OneLostDiskCreatesNoSecondCluster == With("second") = {} \/ With("old") = {}
 
-(* Once the new cluster serves, a quorum that reaches the restored host stops, whoever has booted first. *)
-TheDecisionWins == \A old \in Clusters, new \in Clusters \ Release5 :
-    LET current == {h \in Running(old) : node[h].view = members[old]}
-    IN  old < new /\ host[new] \in Running(new) \cap members[old] /\ HasQuorum(host[new])
-            /\ IsMajority(current, members[old])
-            => \A h \in current : ENABLED Meet(h, new)
+(* The manual's procedure supplies the fact: all other hosts run with empty disks. *)
+ProceedsOnceTheOthersAreEmpty == \A h \in Serving("restored") :
+    Serving("empty") = Hosts \ {h} => ENABLED Proceed(h, [g \in Hosts |-> "answer"])
 
-Stopped == {h \in Hosts : node[h].lostTo # None}
-Winner(h) == node[host[node[h].lostTo]]
-IsReplaced(h) == host[node[h].lostTo] \in members[node[h].cluster]
-(* A node that has missed both the removal and the return of the replaced host can be started by one that has missed
-   only the return. Such nodes have no quorum, because a quorum has committed that return. *)
-IsFarBehind(h) == MayMissSeveral /\ changes - node[h].version > 1
-StaysStopped == \A h \in Stopped : Winner(h).cluster = node[h].lostTo /\ IsReplaced(h) /\ ~IsFarBehind(h) => ~ENABLED Start(h)
-MistakesAreUndone == \A h \in Stopped :
-    LET own == node[h].cluster
-    IN  h \in members[own] /\ ~IsReplaced(h) /\ (\E g \in Running(own) : node[g].version = changes) => ENABLED Start(h)
-EitherSideCanBeKept == \A h \in Stopped : Winner(h).cluster = None /\ Winner(h).runs => ENABLED Start(h)
+(* If the old cluster and a sole member at one of its addresses both work, exactly one side can stop once they meet. *)
+OneSideStops == \A h \in Serving("new") \cap members : With("new") = {h} /\ OldWorks =>
+    (ENABLED Yield(h)) # (\E g \in Hosts : ENABLED Stop(g, {h}))
 ===============================================================================

@@ -2,13 +2,12 @@
 (* Wrong versions of the rules of Rivalry. A cfg puts one in place of the right one. *)
 EXTENDS Rivalry
 
-Always(a, b) == TRUE
-Never(a, b) == FALSE
 Yes == TRUE
-Nobody(g, h, list) == FALSE
-Any(g) == TRUE
-IsListed(g, h, list) == g \in list
-IsEarlier(new, old) == new < old
-IsSilent(c) == host[c] \notin Running(c)
-HasJoined(c) == node[host[c]].runs /\ node[host[c]].cluster \notin {c, None}
+No == FALSE
+Always(it) == TRUE
+Unchanged(sets) == sets
+Answers(g, outcome, kind) == outcome = "answer" /\ g \in up /\ disk[g] # kind
+IsSilent(g, outcome, kind) == Answers(g, outcome, kind) \/ outcome = "silence"
+IsReset(g, outcome, kind) == Answers(g, outcome, kind) \/ outcome = "reset"
+Nobody(g, outcome, kind) == FALSE
 ===============================================================================
