@@ -3,6 +3,8 @@
 //! ```text
 //!  8  magic "synodetc"
 //!     the state, as in a snapshot
+//!  4  the length of the next field, little-endian. Both are missing before format version 8
+//!     the id, the name and the members of the cluster
 //!     zeros, so that the next field ends at a multiple of 512 bytes
 //!  8  the length of the state, little-endian
 //! 32  SHA-256 of all that
@@ -29,11 +31,11 @@ use crate::bolt::{Bolt, Visitor, damaged};
 use crate::error::SLOW_READER;
 use crate::store::conversion::{Conversion, revision};
 use crate::store::state::{MAX_REVISION, State};
-use crate::wire::kv::Header;
 
 const MAGIC: [u8; 8] = *b"synodetc";
 const BLOCK_BYTES: u64 = 512;
 const HASH_BYTES: u64 = 32;
+const MAX_HOSTS_BYTES: u64 = 64 << 10;
 const CHUNK_BYTES: usize = 64 << 10;
 /// How long a client may take for one chunk.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -68,31 +70,38 @@ struct Hashed<W>(W, Context, u64);
 /// Passes chunks from a blocking thread to a task.
 struct Pipe(mpsc::Sender<Bytes>, Handle);
 
-pub(crate) fn send(state: State, turn: OwnedSemaphorePermit) -> impl Stream<Item = Result<Bytes, Status>> {
+pub(crate) fn send(
+    state: State,
+    hosts: Vec<u8>,
+    turn: OwnedSemaphorePermit,
+) -> impl Stream<Item = Result<Bytes, Status>> {
     let (sender, mut chunks) = mpsc::channel(4);
     let out = BufWriter::with_capacity(CHUNK_BYTES, Pipe(sender, Handle::current()));
-    let written = tokio::task::spawn_blocking(move || (write(&state, out), drop(turn)).0);
+    let written = tokio::task::spawn_blocking(move || (write(&state, &hosts, out), drop(turn)).0);
     let failure = stream::once(written)
         .filter_map(async |it| (!matches!(it, Ok(Ok(())))).then(|| Err(SLOW_READER.into())));
     stream::poll_fn(move |cx| chunks.poll_recv(cx)).map(Ok).chain(failure)
 }
 
-fn write(state: &State, out: impl Write) -> io::Result<()> {
+fn write(state: &State, hosts: &[u8], out: impl Write) -> io::Result<()> {
     let mut out = Hashed(out, Context::new(&SHA256), 0);
     out.write_all(&MAGIC)?;
     state.write_to(&mut out)?;
-    let (length, end) = (out.2 - MAGIC.len() as u64, out.2 + 8);
+    let length = out.2 - MAGIC.len() as u64;
+    out.write_all(&u32::try_from(hosts.len()).map_err(io::Error::other)?.to_le_bytes())?;
+    out.write_all(hosts)?;
+    let end = out.2 + 8;
     io::copy(&mut io::repeat(0).take(end.next_multiple_of(BLOCK_BYTES) - end), &mut out)?;
     out.write_all(&length.to_le_bytes())?;
     out.0.write_all(out.1.finish().as_ref())?;
     out.0.flush()
 }
 
-/// Reads and verifies such a file, and also returns its cluster and its revision. `None` if it is a file of another kind. This blocks.
+/// Reads and verifies such a file, and also returns its cluster's hosts, which are empty in an older file. `None` if it is a file of another kind. This blocks.
 ///
 /// # Errors
 /// If it can't be read, or is damaged.
-pub fn read_snapshot(path: &Path) -> io::Result<Option<(Etcd, Header)>> {
+pub fn read_snapshot(path: &Path) -> io::Result<Option<(Etcd, Vec<u8>)>> {
     let (mut file, mut magic) = (File::open(path)?, Vec::new());
     (&file).take(MAGIC.len() as u64).read_to_end(&mut magic)?;
     if magic != MAGIC {
@@ -103,10 +112,17 @@ pub fn read_snapshot(path: &Path) -> io::Result<Option<(Etcd, Header)>> {
     file.seek(SeekFrom::Start(covered.saturating_sub(8)))?;
     file.read_exact(&mut length)?;
     file.seek(SeekFrom::Start(MAGIC.len() as u64))?;
-    let state = State::read_from(&mut file.take(u64::from_le_bytes(length)))?;
-    let header =
-        Header { cluster_id: state.cluster, revision: state.keys.history.revision, ..Header::default() };
-    Ok(Some((Etcd(state.into()), header)))
+    let length = u64::from_le_bytes(length);
+    let state = State::read_from(&mut (&file).take(length))?;
+    let (start, mut rest) = (length.saturating_add(MAGIC.len() as u64), Vec::new());
+    file.seek(SeekFrom::Start(start))?;
+    file.take(covered.saturating_sub(8).saturating_sub(start).min(MAX_HOSTS_BYTES)).read_to_end(&mut rest)?;
+    // An older file has only zeros here, and perhaps fewer than four.
+    let (size, rest) = rest.split_first_chunk().unwrap_or((&[0; 4], &[]));
+    let hosts = rest
+        .get(..u32::from_le_bytes(*size) as usize)
+        .ok_or_else(|| damaged("its list of members is wrong"))?;
+    Ok(Some((Etcd(state.into()), hosts.to_vec())))
 }
 
 /// Like [`read_snapshot`], for a file of etcd.

@@ -46,6 +46,7 @@ trait AnyNode: Send + Sync {
     fn ask_leader(&self, query: TimeToLive) -> BoxFuture<'_, Result<Option<Bytes>, CallError>>;
     fn members(&self) -> Configuration;
     fn advertised(&self, member: &Member) -> String;
+    fn hosts(&self) -> std::io::Result<Vec<u8>>;
     fn lacks_space(&self) -> bool;
     fn stopped(&self) -> BoxFuture<'_, Option<String>>;
 }
@@ -96,6 +97,10 @@ impl<A: Embed> AnyNode for (Node<synod::Replica<A>>, Client<A>) {
         synod::internal::advertised(&self.0, member)
     }
 
+    fn hosts(&self) -> std::io::Result<Vec<u8>> {
+        synod::internal::hosts(&self.0)
+    }
+
     fn lacks_space(&self) -> bool {
         synod::internal::lacks_space(&self.0)
     }
@@ -121,6 +126,11 @@ impl Backend {
             acknowledged: AtomicU64::new(0),
             pending: Semaphore::new(PENDING_BYTES),
         }
+    }
+
+    /// What a snapshot says about its cluster.
+    pub(crate) fn hosts(&self) -> Result<Vec<u8>, Status> {
+        self.node.hosts().map_err(|error| Status::internal(error.to_string()))
     }
 
     pub(crate) fn header(&self, revision: i64) -> Option<Header> {

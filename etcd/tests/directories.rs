@@ -443,6 +443,32 @@ fn a_stopped_cluster_is_restored_host_by_host() {
 
 #[synod_slow::slow]
 #[test]
+fn a_member_that_is_restored_alone_waits_while_its_cluster_serves() {
+    let (cluster, [first, second, _third]) = Cluster::with_backup();
+    drop(first);
+    let (host, alone) = (&cluster.0[0], format!("--name m0 --initial-cluster m0={}", cluster.0[0].peer));
+    host.shell("rm -rf data/member");
+    host.run(&format!("snapshot restore saved.db --data-dir data {alone}")).unwrap();
+    let mut first = host.spawn(&format!("{LISTEN} {} {alone}", host.peer));
+    first.wait_for_line("would replace a member of a working cluster").unwrap();
+    second.put("key", "last");
+    assert_eq!(second.get("key"), "last");
+    assert!(!first.printed().unwrap().contains("serving etcd's API"));
+}
+
+#[synod_slow::slow]
+#[test]
+fn a_member_that_is_restored_alone_serves_at_once_if_nobody_calls_it() {
+    let (cluster, old) = Cluster::with_backup();
+    drop(old);
+    let host = &cluster.0[0];
+    host.shell("rm -rf data/member");
+    host.run("snapshot restore saved.db --data-dir data").unwrap();
+    assert_eq!(host.start().unwrap().get("key"), "saved");
+}
+
+#[synod_slow::slow]
+#[test]
 fn a_running_cluster_is_restored_host_by_host() {
     let (cluster, [first, second, third]) = Cluster::with_backup();
     drop(first);

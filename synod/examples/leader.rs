@@ -9,7 +9,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use synod::{Held, LockError, LockTable, Locks, Node, Start};
+use synod::{Held, LockError, LockTable, Locks, Node};
 use tokio::time::sleep;
 
 const ALL: [&str; 3] = ["127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"];
@@ -19,11 +19,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let number = std::env::args().nth(1).ok_or("which instance is this: 1, 2 or 3?")?;
     let address = number.parse::<usize>().ok().and_then(|number| ALL.get(number.checked_sub(1)?));
     let address = *address.ok_or("there are instances 1, 2 and 3")?;
-    // The first instance founds the cluster, and the others join it. The same arguments also restart an instance.
-    let start = if number == "1" { Start::Bootstrap } else { Start::join(ALL) };
+    // The instances create the cluster once all three run. The same arguments also restart an instance.
     let node = Node::builder(format!("data/leader-{number}"), LockTable::default())
         .listen(address)
-        .start(start)
+        .bootstrap(ALL)
         .await?;
 
     // If an instance crashes, its lock is free after three seconds or so.

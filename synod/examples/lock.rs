@@ -1,9 +1,8 @@
 //! Runs a command while no other host does, like `flock` for a whole cluster.
 //!
 //! ```sh
-//! cargo run -p synod --features raft --example lock -- serve data/1 127.0.0.1:7001
-//! cargo run -p synod --features raft --example lock -- serve data/2 127.0.0.1:7002 127.0.0.1:7001    # and a third one
-//! cargo run -p synod --features raft --example lock -- run 127.0.0.1:7001 backup -- sleep 10         # in several terminals
+//! cargo run -p synod --features raft --example lock -- serve data/1 127.0.0.1:7001                # for a cluster, add the other nodes' addresses
+//! cargo run -p synod --features raft --example lock -- run 127.0.0.1:7001 backup -- sleep 10    # in several terminals
 //! ```
 //!
 //! The command finds its fencing token in `LOCK_TOKEN`. `LOCK_TTL_SECONDS` changes the term of the lease. SIGINT and SIGTERM are forwarded, and
@@ -26,7 +25,7 @@ use std::error::Error;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use synod::{LockTable, Locks, Node, Start};
+use synod::{LockTable, Locks, Node};
 
 #[tokio::main]
 async fn main() -> Result<ExitCode, Box<dyn Error>> {
@@ -34,9 +33,8 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     match args.as_slice() {
         ["serve", folder, address, others @ ..] => {
-            let start =
-                if others.is_empty() { Start::Bootstrap } else { Start::join(others.iter().copied()) };
-            let node = Node::builder(*folder, LockTable::default()).listen(*address).start(start).await?;
+            let node = Node::builder(*folder, LockTable::default()).listen(*address);
+            let node = node.bootstrap(others.iter().chain([address]).copied()).await?;
             println!("grants locks at {address}");
             Ok(node.stopped().await.map_or(ExitCode::SUCCESS, |_| ExitCode::FAILURE))
         }

@@ -8,14 +8,12 @@ mod gossip;
 mod hairpin;
 mod inheritance;
 mod joining;
-mod old_cluster;
 pub(crate) mod progress;
 pub(crate) mod readiness;
 pub(crate) mod repair;
 #[cfg(feature = "http")]
 pub(crate) mod report;
 mod responder;
-mod rivals;
 pub(crate) mod running;
 mod serve;
 mod shared_names;

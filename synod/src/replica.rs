@@ -9,7 +9,8 @@
 //! | [`app`] | runs the application, and answers its calls and queries |
 //! | [`group`] | starts, runs and stops the default group |
 //! | [`members`] | changes the members and the leader |
-//! | [`safeguards`] | detects lost, copied and superseded data |
+//! | [`safeguards`] | detects lost and copied data |
+//! | [`rivalry`] | decides which of two clusters may serve |
 //! | [`upkeep`] | compacts and scrubs files, and watches the free space |
 //! | [`health`], [`metrics`] | report the state of a node |
 //! | [`clock`] | chooses the time that a leader writes to the log |
@@ -21,5 +22,6 @@ pub(crate) mod group;
 pub(crate) mod health;
 pub(crate) mod members;
 pub(crate) mod metrics;
+pub(crate) mod rivalry;
 pub(crate) mod safeguards;
 pub(crate) mod upkeep;

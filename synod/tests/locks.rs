@@ -36,7 +36,7 @@ async fn node(folder: &TempDir, address: &str, start: Start) -> LockNode {
 /// Three nodes. The first one leads.
 async fn cluster(folder: &TempDir) -> Vec<LockNode> {
     let seed = free_address().to_string();
-    let mut nodes = vec![node(folder, &seed, Start::Bootstrap).await];
+    let mut nodes = vec![node(folder, &seed, Start::Create).await];
     for _ in 0..2 {
         nodes.push(node(folder, &free_address().to_string(), Start::join([&seed])).await);
     }

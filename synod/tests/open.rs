@@ -164,7 +164,7 @@ async fn nodes_that_lose_their_disk_start_again_with_the_same_arguments() {
     let open = |at: usize, start| {
         open::<Sum>(&data.path().join(at.to_string())).listen(&*addresses[at]).start(start)
     };
-    let first = open(0, Start::Bootstrap).await.unwrap();
+    let first = open(0, Start::Create).await.unwrap();
     let join = || Start::join(addresses.clone());
     let mut second = open(1, join()).await.unwrap();
     let third = open(2, join()).await.unwrap();
@@ -179,17 +179,17 @@ async fn nodes_that_lose_their_disk_start_again_with_the_same_arguments() {
         voters(&first, &[1, 3, successor]).await;
     }
 
-    // The founder begins another cluster, and the others go on without it.
+    // The founder waits for the others, although they are down.
     first.stop().await;
     third.stop().await;
     second.stop().await;
     drop((first, second, third));
     std::fs::remove_dir_all(data.path().join("0")).unwrap();
-    let first = open(0, Start::Bootstrap).await.unwrap();
-    let (second, third) = (open(1, join()).await.unwrap(), open(2, join()).await.unwrap());
+    let (first, second, third) = tokio::join!(open(0, join()), open(1, join()), open(2, join()));
+    let [first, second, third] = [first, second, third].map(Result::unwrap);
     assert_eq!(second.client().call(&1).await, Ok(8));
     assert_eq!(third.client().query(&0).await, Ok(8));
-    assert_eq!(first.client().query(&0).await, Ok(0));
+    assert_eq!(first.client().query(&0).await, Ok(8));
 }
 
 #[synod_slow::slow]

@@ -85,14 +85,17 @@ async fn nodes_are_killed_and_upgraded_under_load() {
 
 /// Exits if its state differs from the leader's.
 async fn serve<A: App + Default>(data: &str, address: &str, first: &str) {
+    let is_new = !std::path::Path::new(data).join("identity").exists();
     let opening = Node::builder(data, A::default()).listen(address).options(|options| {
         options.consensus.election_timeout = Duration::from_millis(300);
         options.consensus.heartbeat_interval = Duration::from_millis(50);
         options.driver.snapshot_after_commands = SNAPSHOT_EVERY;
         options.compare_every = Duration::from_millis(50);
     });
-    let node =
-        opening.start(if address == first { Start::Bootstrap } else { Start::join([first]) }).await.unwrap();
+    let node = opening
+        .start(if address == first && is_new { Start::Create } else { Start::join([first]) })
+        .await
+        .unwrap();
     let mut changes = node.handle().watch();
     while changes.changed().await.is_ok() {
         assert_eq!(node.diverged().await.unwrap(), None);

@@ -53,7 +53,7 @@ enum User {
 async fn main() -> Result<()> {
     let args = Args::parse();
     if let [directory, address, seeds @ ..] = args.node.as_slice() {
-        let start = if seeds.is_empty() { Start::Bootstrap } else { Start::join(seeds) };
+        let start = if seeds.is_empty() { Start::Create } else { Start::join(seeds) };
         let node =
             Node::builder(directory, LockTable::default()).listen(address.as_str()).start(start).await?;
         node.stopped().await;

@@ -114,7 +114,9 @@ impl Api {
         state.accounts.rights(&self.caller)?.root()?;
         hide_keys(Arc::make_mut(&mut state.accounts));
         let turn = Arc::clone(&self.snapshots).try_acquire_owned().or(Err(TOO_MANY_REQUESTS))?;
-        Ok(crate::backup::send(state, turn).map_ok(|blob| SnapshotResponse { blob }).boxed())
+        Ok(crate::backup::send(state, self.replica.hosts()?, turn)
+            .map_ok(|blob| SnapshotResponse { blob })
+            .boxed())
     }
 
     /// As in etcd, gRPC's health doesn't depend on a quorum, so that it can serve as a liveness probe.

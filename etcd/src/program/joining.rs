@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail, ensure};
-use synod::internal::{Connect, check_join};
+use synod::internal::{Connect, check_join, start_like_etcd};
 use synod::{AdminError, CallError, Config, Node, NodeBuilder, Remote, Replica, Start, StartError};
 use synod_etcd::Etcd;
 use synod_etcd::internal::{Addition, HowAdded, WhoAnnounced, short_cluster_id};
@@ -58,7 +58,8 @@ pub(crate) async fn start(
         votes,
         replaced: restore.map(|(cluster, _)| cluster),
     };
-    let builder = check_join(builder, move |connect| Box::pin(applicant.clone().apply(connect)));
+    let builder =
+        check_join(start_like_etcd(builder), move |connect| Box::pin(applicant.clone().apply(connect)));
     let started = match seeds {
         // No peer can list a port that the system chooses, so there is no cluster to look for.
         None if matches!(&config.bootstrap[..], [own] if url::has_any_port(own)) => {

@@ -11,7 +11,7 @@ use anyhow::{Context as _, bail, ensure};
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
 use synod::backup::{self, BackupError, Inspection};
-use synod::internal::{Founders, restore_founder};
+use synod::internal::{Founders, create_from_hosts, restore_founder};
 use synod::{Config, RecoveryOptions, State as _};
 use synod_etcd::internal::{
     HashCheck, Summary, read_etcd_snapshot, read_snapshot, sha256, short_cluster_id, skip_revisions,
@@ -172,7 +172,7 @@ impl Restore {
         let members = members.with_context(|| {
             format!("--initial-cluster must be like NAME=URL,NAME=URL, and list {:?}", self.name)
         })?;
-        let converted = self.read()?.map(|state| convert(&state, temporary)).transpose()?;
+        let converted = self.read()?.map(|(state, hosts)| convert(&state, &hosts, temporary)).transpose()?;
         let file = converted.unwrap_or_else(|| self.file.clone());
         let founders = (members.len() > 1).then(|| self.founders(&file, &members)).transpose()?;
         let mut options = RecoveryOptions::default();
@@ -190,10 +190,10 @@ impl Restore {
         Ok(cluster)
     }
 
-    /// `None` unless the file is a snapshot.
-    fn read(&self) -> anyhow::Result<Option<Etcd>> {
-        if let Some((state, _)) = read_snapshot(&self.file)? {
-            return Ok(Some(state));
+    /// The state, and the hosts of its cluster if that ran Synod. `None` unless the file is a snapshot.
+    fn read(&self) -> anyhow::Result<Option<(Etcd, Vec<u8>)>> {
+        if let Some(snapshot) = read_snapshot(&self.file)? {
+            return Ok(Some(snapshot));
         }
         let check = if self.skip_hash_check == Some(true) { HashCheck::Never } else { HashCheck::Always };
         let Some(mut state) = read_etcd_snapshot(File::open(&self.file)?, check)? else {
@@ -209,7 +209,7 @@ impl Restore {
                 "the data takes {needed} bytes of the quota; start the nodes with a higher --quota-backend-bytes"
             );
         }
-        Ok(Some(state))
+        Ok(Some((state, Vec::new())))
     }
 
     /// The hash covers the converted state, so hosts in one cluster have the same data even if their programs or flags differ.
@@ -230,12 +230,12 @@ impl Restore {
 }
 
 /// Writes one of Synod's backups into the directory.
-fn convert(state: &Etcd, directory: &Path) -> anyhow::Result<PathBuf> {
+fn convert(state: &Etcd, hosts: &[u8], directory: &Path) -> anyhow::Result<PathBuf> {
     let (file, mut protocol) = (directory.join("backup"), synod::Protocol::Raft);
     let mut config = Config::from_env()?;
     config.data = Some(directory.to_owned());
     drop(config.builder(Etcd::default())?.options(|it| protocol = it.protocol));
-    backup::create(&file, state, protocol)?;
+    create_from_hosts(&file, state, protocol, hosts)?;
     Ok(file)
 }
 

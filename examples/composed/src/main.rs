@@ -35,6 +35,9 @@ struct Args {
     /// Create a cluster of these nodes, including this one.
     #[arg(long, value_name = "URL,URL", value_delimiter = ',')]
     bootstrap: Option<Vec<String>>,
+    /// Create a cluster of only this node, to which you add the others. This works once.
+    #[arg(long, conflicts_with_all = ["bootstrap", "recover"])]
+    create: bool,
     /// Continue alone, because the cluster with this id has lost its majority for good.
     #[arg(long, conflicts_with = "bootstrap", value_parser = |id: &str| u128::from_str_radix(id, 16))]
     recover: Option<u128>,
@@ -63,6 +66,7 @@ async fn main() -> Result<()> {
     let start = match (args.bootstrap, args.recover) {
         (Some(founders), _) => Start::Bootstrap(founders),
         (_, Some(lost)) => Start::Recover(ClusterId(lost)),
+        _ if args.create => Start::Create,
         _ => Start::Join,
     };
     let mut options = Options::new(format!("http://{}", args.listen), start, authentication);

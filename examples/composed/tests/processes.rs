@@ -31,7 +31,7 @@ fn the_public_port_changes_no_members_and_needs_a_secret() -> Result<()> {
     let mut it = Nodes::new("")?;
     let refusal = output(&mut it.cluster.command(PROGRAM, "data --listen 127.0.0.1:0")).unwrap_err();
     ensure!(format!("{refusal:#}").contains("pass --secret-file"), "{refusal:#}");
-    it.start(0, &format!("--bootstrap http://{}", it.cluster.address(0)))?;
+    it.start(0, "--create")?;
     it.write(0, 1)?;
     for head in ["POST /members", "POST /members/1/promote", "DELETE /members/1"] {
         let response = http::request(it.cluster.address(0), head, "")?;
@@ -71,12 +71,13 @@ fn keeps_every_write(protocol: &'static str) -> Result<()> {
 }
 
 fn grow(it: &mut Nodes) -> Result<()> {
-    it.start(0, &format!("--bootstrap http://{}", it.cluster.address(0)))?;
+    it.start(0, "--create")?;
     it.write(0, 40)?;
     it.join(2, 0)?;
     it.join(1, 2)?;
     // A node that has just sent a snapshot postpones its next one, unless it restarts.
-    it.cluster.restart(0)?;
+    it.cluster.kill(0)?;
+    it.start(0, &format!("--bootstrap http://{}", it.cluster.address(0)))?;
     it.write(0, 60)?;
     it.check(&[0, 1, 2])
 }

@@ -20,8 +20,10 @@ pub struct Flags {
 /// How a node starts.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Task {
-    /// Start the first node of a new cluster, or start it again.
+    /// Start a cluster of one node, or start it again. No other node can join it.
     Bootstrap(Config),
+    /// Start the first node of a new cluster, which others can join. This works once; start the node again with `run`.
+    Create(Config),
     /// Start a node and add it to a cluster, or start it again.
     Join {
         /// Some nodes of the cluster, such as 127.0.0.1:7001.

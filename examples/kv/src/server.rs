@@ -97,6 +97,7 @@ impl Server {
     pub async fn run(self, task: Task, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
         match task {
             Task::Bootstrap(config) => self.run_node(config, Start::Bootstrap, stop).await,
+            Task::Create(config) => self.run_node(config, Start::Create, stop).await,
             Task::Join { nodes, config } => self.run_node(config, Start::Join(nodes), stop).await,
             Task::Run(config) => self.run_node(config, Start::Existing, stop).await,
             Task::Recover(config) => {

@@ -98,9 +98,9 @@ async fn one_node_can_continue_after_all_others_are_lost() {
     run(Task::Recover(nodes.config(1)), std::future::pending()).await.unwrap();
     std::fs::remove_dir_all(nodes.data(0)).unwrap();
     nodes.run(1, Task::Run(nodes.config(1)));
+    nodes.join(0);
     let mut client = nodes.client();
     assert_eq!(client.get("k").await.unwrap().unwrap().value, "v");
-    nodes.join(0);
     nodes.admin().promote(4).await.unwrap();
     assert_eq!(nodes.members().await, [(2, true), (4, true)], "no number is used again");
     let later = client.put("k", "w", Expect::Version(version)).await.unwrap();

@@ -21,7 +21,7 @@ async fn start(flags: &str) -> Cluster {
     let mut nodes = Cluster::new(0).unwrap();
     for id in 1..=3 {
         let node = nodes.add().unwrap();
-        let task = if id == 1 { "bootstrap".to_owned() } else { join(&nodes) };
+        let task = if id == 1 { "create".to_owned() } else { join(&nodes) };
         nodes.start(node, command(&nodes, node, &format!("{task} {flags}"))).unwrap();
         admin(&nodes).promote(id).await.unwrap();
     }

@@ -10,7 +10,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let _logging = synod::process::init_logging()?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["bootstrap", data, address] => serve(data, address, Start::Bootstrap).await?,
+        ["create", data, address] => serve(data, address, Start::Create).await?,
+        ["run", data, address] => serve(data, address, Start::Existing).await?,
         ["join", data, address, other] => serve(data, address, Start::join([other])).await?,
         ["push", node, job] => drop(synod::connect::<Queue>([node]).call(&Command::Push(job.into())).await?),
         ["pop", node] => println!("{:?}", synod::connect::<Queue>([node]).call(&Command::Pop).await?),
@@ -18,7 +19,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         ["wait", node, id] => wait_for_vote(&Admin::connect([node]), id.parse()?).await?,
         ["replace", node, old, new] => Admin::connect([node]).replace(old.parse()?, new.parse()?).await?,
         _ => {
-            return Err("expected bootstrap, join, push, pop, status, wait or replace; see the README".into());
+            return Err(
+                "expected create, run, join, push, pop, status, wait or replace; see the README".into()
+            );
         }
     }
     Ok(())

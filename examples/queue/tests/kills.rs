@@ -16,7 +16,7 @@ const WORKERS: usize = 4;
 
 fn arguments(nodes: &Cluster, at: usize, command: &mut Command) {
     match at {
-        0 => command.arg("bootstrap").arg(nodes.data(0)).arg(nodes.address(0)),
+        0 => command.arg("create").arg(nodes.data(0)).arg(nodes.address(0)),
         _ => command.arg("join").arg(nodes.data(at)).args([nodes.address(at), nodes.address(0)]),
     };
 }
@@ -45,6 +45,9 @@ async fn no_job_is_lost_or_done_twice_when_leaders_are_killed() {
     let kills: usize = std::env::var("KILLS").ok().and_then(|kills| kills.parse().ok()).unwrap_or(3);
     let mut nodes = Cluster::new(3).expect("a directory");
     nodes.start_all(env!("CARGO_BIN_EXE_synod-queue"), arguments).expect("started");
+    let mut restart = nodes.command(env!("CARGO_BIN_EXE_synod-queue"), "run");
+    restart.arg(nodes.data(0)).arg(nodes.address(0));
+    nodes.set_command(0, restart);
     let admin = Admin::connect(nodes.addresses().to_vec());
     for id in 1..=3 {
         // This waits until the node has joined and caught up.

@@ -11,11 +11,11 @@ async fn main() -> Result<()> {
     let _logging = synod::process::init_logging()?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["bootstrap", data, address] => serve(data, address, Start::Bootstrap).await,
+        ["create", data, address] => serve(data, address, Start::Create).await,
         ["join", data, address, seed] => serve(data, address, Start::join([seed])).await,
         ["submit", seed] => submit(&Remote::connect([seed])).await,
         ["watch", seed] => watch(&Remote::connect([seed])).await,
-        _ => bail!("expected bootstrap, join, submit or watch; see the README"),
+        _ => bail!("expected create, join, submit or watch; see the README"),
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::time::{interval, timeout};
 
 fn arguments(nodes: &Cluster, at: usize, command: &mut std::process::Command) {
     match at {
-        0 => command.arg("bootstrap").arg(nodes.data(0)).arg(nodes.address(0)),
+        0 => command.arg("create").arg(nodes.data(0)).arg(nodes.address(0)),
         _ => command.arg("join").arg(nodes.data(at)).args([nodes.address(at), nodes.address(0)]),
     };
 }
@@ -49,6 +49,9 @@ async fn no_job_is_lost_and_no_stale_dispatcher_assigns_one() {
     let faults: usize = std::env::var("FAULTS").map_or(4, |faults| faults.parse().unwrap());
     let mut nodes = Cluster::new(3).unwrap();
     nodes.start_all(env!("CARGO_BIN_EXE_synod-scheduler"), arguments).unwrap();
+    let mut restart = nodes.command(env!("CARGO_BIN_EXE_synod-scheduler"), "join");
+    restart.arg(nodes.data(0)).args([nodes.address(0), nodes.address(1)]);
+    nodes.set_command(0, restart);
     let cluster = Remote::connect(nodes.addresses().to_vec());
     let (admin, client) = (cluster.admin(), cluster.client::<Scheduler>().with_timeout(TIMEOUT));
     for id in 1..=3 {

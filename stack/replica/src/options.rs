@@ -5,16 +5,21 @@ use synod_transport::replication::Config;
 
 use crate::authentication::Authentication;
 
-/// How a node becomes a member. Once it is one, its stores decide, so every restart can pass the same value.
+/// How a node becomes a member. Once it is one, its stores decide, so every restart can pass the same value, except for [`Create`](Self::Create).
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Start {
     /// Creates a cluster of the nodes at these addresses, which include this node's. They wait until all of
     /// them run with empty stores and the same list, in any order.
     ///
-    /// A lone founder has nobody to ask, so it creates another cluster whenever its stores are empty. Start
-    /// it with [`Join`](Self::Join) once the cluster has grown.
+    /// A node that lists only itself would create a second cluster after losing its stores, so it refuses to add
+    /// a member until you restart it with [`Join`](Self::Join). With empty stores, it first listens for an
+    /// election timeout, and creates no cluster if another one expects a member at its address.
     Bootstrap(Vec<String>),
+    /// Creates a cluster with this node as its only member, which can add others. This fails if the stores
+    /// belong to a member, so use it in a command that an operator runs once, and restart with [`Join`](Self::Join).
+    /// It listens first, like a node that lists only itself.
+    Create,
     /// Waits until a member adds this node's address.
     Join,
     /// Continues this cluster, whose majority is lost for good, as a new cluster with only this node. Writes
@@ -23,6 +28,7 @@ pub enum Start {
     ///
     /// At a member's address, the node first asks the other voters in its stores, each for up to two election
     /// timeouts. It refuses to open if they are a majority. A replica with another secret counts as such a voter.
+    /// Until it has other members, it also serves no call while a leader of another cluster expects a member at its address.
     ///
     /// [`Status::cluster`](crate::Status::cluster) has the id, and so has the error for a wrong one. It is
     /// zero if only a state is left. A node that has already recovered from this cluster only restarts.

@@ -64,6 +64,11 @@ pub(crate) fn founders(list: &[Address]) -> Start {
     Start::Bootstrap(list.iter().map(|it| (*it).to_owned()).collect())
 }
 
+/// Creates a cluster that can grow.
+pub(crate) fn first_start(list: &[Address]) -> Start {
+    if list.len() == 1 { Start::Create } else { founders(list) }
+}
+
 /// Nodes have the secret `'a'`, unless a test tunes them.
 pub(crate) fn secret(letter: char) -> Authentication {
     Authentication::secret(&letter.to_string().repeat(32)).unwrap()
@@ -168,7 +173,7 @@ impl World {
 
     pub(crate) async fn bootstrap(&mut self, list: &[Address]) {
         for address in list {
-            self.open(address, founders(list)).await.unwrap();
+            self.open(address, first_start(list)).await.unwrap();
         }
         self.leader(list).await;
     }

@@ -528,7 +528,9 @@ async fn promptly<T>(what: &str, call: impl Future<Output = T>) -> T {
 /// Starts or restarts these nodes, lets them settle, and returns the leader.
 async fn start(world: &mut World, list: &[Address]) -> Address {
     for address in list {
-        world.open_with_defaults(address, founders(list)).await;
+        let start =
+            if world.disks.contains_key(address) { founders(list) } else { crate::common::first_start(list) };
+        world.open_with_defaults(address, start).await;
     }
     world.write(list[0], 1).await;
     pass(1000).await;

@@ -15,6 +15,7 @@ mod opening;
 mod operating;
 mod planned;
 mod reports;
+mod second_cluster;
 mod secrets;
 mod simulation;
 mod slow_links;

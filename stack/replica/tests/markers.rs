@@ -25,7 +25,7 @@ fn empty() -> Image {
 /// Returns the leader.
 async fn cluster(world: &mut World, list: &[Address]) -> Address {
     for address in list {
-        world.open_on(address, empty(), founders(list)).await.unwrap();
+        world.open_on(address, empty(), crate::common::first_start(list)).await.unwrap();
     }
     world.write(list[0], 30).await;
     for address in list {

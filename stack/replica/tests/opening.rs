@@ -260,7 +260,7 @@ async fn the_first_format_opens(world: &mut World) {
 /// No process lives for the 8 commands after which a snapshot is due.
 async fn short_lived_processes_purge_their_log(world: &mut World) {
     for _ in 0..5 {
-        world.bootstrap(&["a"]).await;
+        world.open("a", founders(&["a"])).await.unwrap();
         world.write("a", 3).await;
     }
     world.until(|| (world.disks["a"].image().summary().base > Position::ZERO).then_some(())).await;

@@ -450,7 +450,7 @@ fn deploys_under_load_fail_no_write() {
 
 async fn bootstrap(world: &mut World, list: &[Address]) {
     for address in list {
-        world.open_with_defaults(address, founders(list)).await;
+        world.open_with_defaults(address, crate::common::first_start(list)).await;
     }
     world.leader(list).await;
 }

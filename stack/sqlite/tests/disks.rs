@@ -449,12 +449,18 @@ async fn a_new_node_that_was_refused_for_lack_of_space_starts_once_there_is_room
         let (hosts, mut nodes) = (Hosts::in_memory(&MemoryNetwork::new(), |_| ()), Vec::new());
         for at in 0..2 {
             let path = |name| PathBuf::from(format!("/dev/shm/{}/{name}", 2 * disk + at));
-            let start = || hosts.builder_in(path("data").into(), at, app::<Plain>()).start(hosts.entry(at));
+            let start_with = |entry| hosts.builder_in(path("data").into(), at, app::<Plain>()).start(entry);
+            let start = || start_with(if at == 0 { synod::Start::Bootstrap } else { hosts.entry(at) });
             std::fs::write(path("ballast"), vec![1; (64 << 20) - free_bytes]).unwrap();
             let refusal = start().await.unwrap_err().to_string();
             assert!(refusal.contains("space") || refusal.contains("full"), "{free_bytes}: {refusal}");
             std::fs::remove_file(path("ballast")).unwrap();
-            nodes.push(start().await.unwrap());
+            let mut node = start().await.unwrap();
+            if at == 0 {
+                node.stop().await;
+                node = start_with(synod::Start::Existing).await.unwrap();
+            }
+            nodes.push(node);
         }
         nodes[1].call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.unwrap();
         assert_eq!(nodes[0].members().iter().count(), 2);

@@ -69,7 +69,7 @@ pub(crate) async fn restore(file: &Path, directory: &Path, clock: Clock) -> Resu
         directory.display()
     ))?;
     output::line(
-        "Start this node, then the others with empty data directories. Never start a node of the old cluster again.",
+        "Start this node, and the others with empty data directories, without waiting for it. Never start a node of the old cluster again.",
     )?;
     output::line(
         "If your programs use locks, run `synodctl resume-locks` then. No lock is granted before that, unless `max_lock_ttl` is set.",
@@ -89,6 +89,14 @@ pub(crate) async fn restore_group(groups: Groups, name: String, file: &Path) -> 
     output::line(&format!(
         "group \"{name}\" is restored with id {}; its clients must open it again",
         group.id
+    ))
+}
+
+pub(crate) async fn declare_lost(options: &Options, node: &str) -> Result<()> {
+    let remote = options.only(node)?.connect();
+    Progress::during("asking the node", remote.declare_lost(node, options.timeout)).await?;
+    output::line(&format!(
+        "{node} no longer waits for the lost cluster. Never start a node of that cluster again."
     ))
 }
 

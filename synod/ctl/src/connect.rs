@@ -57,6 +57,11 @@ impl Options {
         Ok(Cluster { seeds, tls: self.tls()? })
     }
 
+    /// One node, whatever `--nodes` says.
+    pub(crate) fn only(&self, node: &str) -> Result<Cluster> {
+        Ok(Cluster { seeds: vec![synod::parse_address(node)?], tls: self.tls()? })
+    }
+
     pub(crate) fn admin(&self) -> Result<Admin> {
         Ok(self.cluster()?.connect().admin().with_timeout(self.timeout))
     }

@@ -107,6 +107,14 @@ enum Command {
         #[command(flatten)]
         clock: backup::Clock,
     },
+    /// Tell a waiting node that the cluster for which it waits is lost for good, so that it starts.
+    ///
+    /// The node refuses while it hears that cluster work. Nodes of that cluster stop if they return, and their later writes are lost.
+    DeclareLost {
+        /// The waiting node.
+        #[arg(value_name = "HOST:PORT")]
+        node: String,
+    },
     /// Let a restored or recovered cluster grant locks again.
     ResumeLocks {
         /// The longest TTL plus lock delay that your programs use, or 0s if no lease of the lost cluster can still be in use.
@@ -158,6 +166,7 @@ fn run(Cli { command, options }: Cli) -> Result<()> {
         Command::Cert(command) => cert::run(&options, command),
         Command::Backup { file } => online(backup::take(&options, &file)),
         Command::Restore { file, directory, clock } => online(backup::restore(&file, &directory, clock)),
+        Command::DeclareLost { node } => online(backup::declare_lost(&options, &node)),
         Command::ResumeLocks { after } => online(backup::resume_locks(&options, after)),
         Command::Inspect { path, format } => online(backup::inspect(&path, format)),
         Command::Verify { path } => online(backup::verify(&path)),

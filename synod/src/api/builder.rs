@@ -231,8 +231,9 @@ impl<A: App> NodeBuilder<A> {
     ///
     /// - The peers create a cluster once **all** of them run and have no data, in any order. All of them vote.
     /// - An empty node joins instead if a peer belongs to a cluster, or if a cluster calls for a member with its name. It replaces its former self if it has lost its disk.
-    /// - A node with data just restarts. A restored or recovered one first makes sure that no peer runs another cluster, and waits while it
-    ///   would replace a member of a cluster that works.
+    /// - A node with data just restarts. A restored or recovered one first waits until enough peers answer as empty that the old cluster has
+    ///   no quorum, or until you [declare that cluster lost](crate::Remote::declare_lost).
+    /// - A node that lists only itself admits no other member, like one with [`Start::Bootstrap`].
     /// - If the node advertises an address, a list of one entry creates a cluster only if that entry is this address, or the one at which the node
     ///   listens. Any other entry may stand for more nodes, like a load balancer, so the node waits for a cluster to join.
     ///

@@ -10,7 +10,7 @@ use crate::base::message::ReplicaRequest;
 use crate::base::message::backup::BackupRequest;
 use crate::base::message::catalog::{CatalogRequest, RestoreRequest};
 use crate::base::message::program::Program;
-use crate::base::message::takeover::Restoration;
+use crate::base::message::rivalry::{Restoration, Side};
 use crate::base::message::{
     Description, Greeting, InitialCluster, MemberStatus, Overview, Refusal, Request, Response, Stage,
 };
@@ -87,11 +87,12 @@ pub fn frames() -> io::Result<Vec<Vec<u8>>> {
             is_full: true,
             reads_like_d5204a4: true,
             cluster_name: Some("shop".to_owned()),
-            configuration: Some(7),
+            declared_lost: Some([4; 16]),
             has_quorum: Some(true),
-            self_listed: vec!["db-0:7000".to_owned()],
+            side: Some(Side { running: vec!["db-0:7000".to_owned()], ..Side::default() }),
+            is_restored: true,
             contender: None,
-            restoration: Some(Restoration { cluster: [5; 16], index: 5, host: "db:7000".to_owned() }),
+            restoration: Some(Restoration::new(synod_transport::ids::ClusterId(5), 5)),
             stored_cluster: Some([5; 16]),
             caller_moved_to: None,
             health: Some(Default::default()),

@@ -18,6 +18,7 @@ use crate::base::message::health::Cause;
 use crate::services::admin::AdminError;
 pub use crate::services::backup::founders::Founders;
 pub use crate::services::backup::restore::restore_founder;
+pub use crate::services::backup::states::create_from_hosts;
 pub use crate::storage::moving::{create_directory, lock_directory};
 
 /// Makes a new client for the cluster that a node has found. A client stays with the first cluster that it meets.
@@ -51,6 +52,20 @@ pub fn check_copies<A>(
     builder
 }
 
+/// Lets a node follow etcd's procedures: it starts alone unless another cluster calls it, and admits members whatever its settings are.
+pub fn start_like_etcd<A>(mut builder: NodeBuilder<A>) -> NodeBuilder<A> {
+    builder.spec.extras.starts_like_etcd = true;
+    builder
+}
+
+/// The id, the name and the members of this node's cluster, for [`create_from_hosts`].
+///
+/// # Errors
+/// If they can't be encoded.
+pub fn hosts<V>(node: &Node<V>) -> std::io::Result<Vec<u8>> {
+    postcard::to_stdvec(&node.running.group.hosts()).map_err(std::io::Error::other)
+}
+
 /// The `host:port` that a member advertises.
 pub fn advertised<V>(node: &Node<V>, member: &synod_membership::configuration::Member) -> String {
     node.running.group.changes.advertised(member)
@@ -58,7 +73,7 @@ pub fn advertised<V>(node: &Node<V>, member: &synod_membership::configuration::M
 
 /// When this node's cluster was restored or recovered, in microseconds since 1970 and with the clock offset. Zero if it wasn't.
 pub fn restored_at<V>(node: &Node<V>) -> u64 {
-    node.running.group.restored_at()
+    node.running.group.rivalry.restored_at()
 }
 
 /// Lets the status and the metrics say that the peer port bypasses the application's permissions.

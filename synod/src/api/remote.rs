@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use synod_service::{App, Client};
 use synod_tcp::{Network, Tcp};
@@ -10,7 +11,7 @@ use crate::base::environment::Environment;
 use crate::locks::Locks;
 use crate::net::memory::environment_of;
 use crate::net::rpc::{Link, Router};
-use crate::services::admin::Admin;
+use crate::services::admin::{Admin, AdminError, declare_lost};
 use crate::services::groups::client::Groups;
 use crate::services::registers::RegisterClient;
 
@@ -32,6 +33,7 @@ use crate::services::registers::RegisterClient;
 #[derive(Clone)]
 pub struct Remote {
     link: Link,
+    network: Arc<dyn Network>,
 }
 
 impl Remote {
@@ -66,8 +68,8 @@ impl Remote {
         network: Arc<dyn Network>,
         nodes: impl IntoIterator<Item = impl Into<String>>,
     ) -> Self {
-        let router = Router::new(network, nodes.into_iter().map(Into::into).collect(), None);
-        Self { link: Link::new(Arc::new(router), environment) }
+        let router = Router::new(Arc::clone(&network), nodes.into_iter().map(Into::into).collect(), None);
+        Self { link: Link::new(Arc::new(router), environment), network }
     }
 
     /// Commands, queries and watches.
@@ -93,6 +95,16 @@ impl Remote {
     /// The members and the leader.
     pub fn admin(&self) -> Admin {
         Admin::new(Arc::clone(&self.link.rpc))
+    }
+
+    /// Tells the starting node at this `host:port` that the cluster for which it waits is lost for good, so that it starts. Nodes of that
+    /// cluster stop if they return, and **their later writes are lost**. This needs the role `admin`.
+    ///
+    /// # Errors
+    /// [`AdminError::Refused`] if the node hears that cluster work, or is running already. [`AdminError::Unavailable`] if the node
+    /// doesn't answer within the timeout, or waits for no cluster.
+    pub async fn declare_lost(&self, node: &str, timeout: Duration) -> Result<(), AdminError> {
+        declare_lost(&self.network, node, timeout).await
     }
 }
 

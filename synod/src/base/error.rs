@@ -53,16 +53,16 @@ pub enum StartError {
         "this data directory is a copy: the same node was found running at {0}; to move a node, stop it first and then copy its directory"
     )]
     Copy(SocketAddr),
-    /// The peer with this `host:port` runs another cluster or is about to, and this node is a sole member or has stopped for that cluster before. For example,
-    /// a backup was restored on several hosts, or on the host of another member. Its data is unchanged.
+    /// The peer with this `host:port` runs another cluster, which takes precedence by the rule for two clusters in `docs/backups.md`. For
+    /// example, a backup was restored on several hosts, or on the host of another member. This node's data is unchanged.
     #[error(
         "this node would serve a second cluster, because its peer {0} belongs to another cluster. First save a \
          copy of this node's data directory, which may have writes that the other cluster lacks. To join that \
          cluster, start this node with an empty directory and that cluster's `bootstrap`. \
          To keep this node's data instead, stop the nodes of that \
          cluster, move their data directories away, give them this node's `bootstrap`, and start all nodes. \
-         To run a restored copy beside that cluster, \
-         take its nodes out of `bootstrap`"
+         To run a single node beside that cluster, give it another `cluster_name`, and \
+         take that cluster's nodes out of `bootstrap`"
     )]
     OtherCluster(String),
     /// The application's database can't be opened, belongs to another cluster or replica, or is ahead of the log. The text names the cause and
@@ -221,6 +221,12 @@ pub enum OperationError {
     /// The target of a transfer can't store entries or apply commands, while the leader can. The text says why.
     #[error("node {0} can't lead, because {1}")]
     CannotLead(NodeId, String),
+    /// The only member has settings that create a cluster whenever its data directory is empty, so the cluster must not grow.
+    #[error(
+        "the cluster's only member would create a second cluster after losing its data, so it admits no other; first restart \
+         it with all voters in `bootstrap`, or with `join_only`, or with `Start::Existing` instead of `Start::Bootstrap`"
+    )]
+    LoneFounder,
 }
 
 impl OperationError {
@@ -249,7 +255,8 @@ impl OperationError {
             | Self::Stopped
             | Self::Needed(_)
             | Self::Unhealthy(..)
-            | Self::CannotLead(..) => false,
+            | Self::CannotLead(..)
+            | Self::LoneFounder => false,
         }
     }
 }

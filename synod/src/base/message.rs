@@ -5,7 +5,7 @@ pub(crate) mod catalog;
 pub(crate) mod catalog_change;
 pub(crate) mod health;
 pub(crate) mod program;
-pub(crate) mod takeover;
+pub(crate) mod rivalry;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,7 +19,7 @@ use super::message::catalog::CatalogRequest;
 use super::message::catalog_change::Key;
 use super::message::health::NodeHealth;
 use super::message::program::{Candidacy, Program};
-use super::message::takeover::{Restoration, Takeover};
+use super::message::rivalry::{Restoration, Side};
 use crate::address::{includes, is_same};
 
 /// What a node says first, in CBOR. Later versions may add fields.
@@ -162,22 +162,19 @@ pub(crate) enum Request {
     Checkup {
         committed: u64,
     },
-    /// Keeps the positions of the later variants, like the next one.
+    /// Keeps the positions of the later variants, like the next three.
     Unused30,
     Unused31,
-    /// Return this node's [`Takeover`], if it has one.
-    Takeover,
-    /// Confirm that this takeover has replaced a current member. With `is_final`, stop for it.
-    Judge {
-        takeover: Box<Takeover>,
-        is_final: bool,
-    },
+    Unused32,
+    Unused33,
     /// Like `Describe`. The answer also says how far the replicas of these groups have applied their logs. With `checkup`, it comes after a
     /// durable write, a look at the TLS files, and once the default group's log has that entry.
     Poll {
         groups: BTreeSet<u64>,
         checkup: Option<u64>,
     },
+    /// An operator states that the cluster for which this starting node waits is lost.
+    DeclareLost,
     /// A request for the group with this id. It isn't serialized, because the frame carries the id, so it must stay the last variant.
     #[serde(skip)]
     InGroup(u64, Box<Request>),
@@ -288,15 +285,18 @@ pub(crate) struct Description {
     /// Set if the node's cluster was restored or recovered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restoration: Option<Restoration>,
-    /// The log index of the latest configuration that the node has.
+    /// The cluster that an operator has declared lost, so that this one could start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) configuration: Option<u64>,
+    pub(crate) declared_lost: Option<[u8; 16]>,
+    /// Only in a running node's answer to [`Request::DESCRIBE`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) side: Option<Side>,
     /// Whether the node is connected to a leader or to a quorum. `None` while it starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) has_quorum: Option<bool>,
-    /// The `host:port` of each other member that has reported [`Cause::MayCreateCluster`](health::Cause::MayCreateCluster).
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) self_listed: Vec<String>,
+    /// While the node starts: whether it hasn't run since it was restored or recovered.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_restored: bool,
     /// While the node starts: the cluster in its data directory, big-endian, or zero if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stored_cluster: Option<[u8; 16]>,
@@ -345,8 +345,8 @@ pub(crate) struct Beacon {
     pub(crate) member: String,
     /// The `host:port` of each other member, the sender's first.
     pub(crate) others: Vec<String>,
-    /// Whether the sender knows a leader. The surviving nodes of a discarded cluster know none.
-    pub(crate) has_leader: bool,
+    /// Whether the sender is connected to a leader or to a quorum.
+    pub(crate) works: bool,
 }
 
 impl Beacon {

@@ -1,21 +1,18 @@
 //! Decides which cluster a starting node belongs to: a new one, one that it joins as a learner, or the one in its data directory.
 
-use std::pin::pin;
-
-use futures_util::future::OptionFuture;
 use synod_tcp::split_addresses;
 use synod_transport::ids::{ClusterId, NodeId};
 
 use super::bootstrap::{Decision, Search};
 use super::hairpin::Hairpin;
 use super::joining::Joiner;
-use super::old_cluster::{OldCluster, require_unclaimed};
 use super::progress::Progress;
-use super::responder::{BootstrapResponder, MAX_NODES};
-use super::rivals::Rivals;
-use crate::address::includes;
+use super::responder::BootstrapResponder;
+use super::shared_names::is_own_address;
 use crate::base::error::StartError;
 use crate::replica::group::launch::BoundNode;
+use crate::replica::rivalry::require_no_lone_founder;
+use crate::replica::rivalry::starting::{await_facts, require_unclaimed};
 use crate::replica::safeguards::peers::StoredPeers;
 use crate::storage::directory::Directory;
 use crate::storage::record::Joining;
@@ -26,11 +23,16 @@ use crate::storage::record::Joining;
 /// A node that was interrupted while it joined finishes joining, whichever value you pass.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Start {
-    /// Create a cluster with this node as its only member. Do this on a single node, and let all others join it.
+    /// Run a cluster of one node, and create it if the data directory is empty.
     ///
-    /// An empty node with a fixed port first listens for 0.6 s, and fails if a working cluster has a member at its address. If a disk
-    /// is replaced while the other members are down, this creates a second, empty cluster. Use [`Existing`](Self::Existing) to rule that out.
+    /// After the loss of its disk, such a node would create a second cluster beside its other members. So it admits none, unless the system
+    /// chooses its port. To grow the cluster, restart the node with [`Existing`](Self::Existing), [`Join`](Self::Join) or a list of all voters.
     Bootstrap,
+    /// Create a cluster that others can join. This fails if the data directory has a node, so use it in a command that an operator runs once,
+    /// and restart the node with [`Existing`](Self::Existing) or [`Join`](Self::Join).
+    ///
+    /// Like `Bootstrap`, an empty node with a fixed port first listens for 0.6 s, and fails if a cluster has a member at its address.
+    Create,
     /// Become a member of the cluster to which one of these nodes belongs, such as `10.0.0.1:7000`. Waits until that is possible, until
     /// this node has the data, and for up to four election timeouts until it votes: see [`Node::is_joined`](crate::Node::is_joined).
     /// A new node with the name or address of a member replaces that member, which is assumed to have lost its data.
@@ -43,6 +45,10 @@ impl Start {
     /// Become a member of the cluster to which one of these nodes belongs.
     pub fn join<S: Into<String>>(nodes: impl IntoIterator<Item = S>) -> Self {
         Self::Join(nodes.into_iter().map(Into::into).collect())
+    }
+
+    pub(super) fn may_create(&self) -> bool {
+        matches!(self, Self::Bootstrap | Self::Create)
     }
 }
 
@@ -101,10 +107,19 @@ pub(super) async fn enter(
     let peers = match entry {
         Entry::Start(start) => {
             let seeds = if let Start::Join(seeds) = &start { seeds.clone() } else { Vec::new() };
-            if start == Start::Bootstrap && directory.record.node_identity.is_none() && stored.is_none() {
-                require_unclaimed(bound, &responder).await?;
+            let is_empty = directory.record.node_identity.is_none() && stored.is_none();
+            if start == Start::Create && !is_empty {
+                return Err(StartError::option(
+                    "the data directory already has a node, so no cluster can be created in it; restart the node with \
+                     `Start::Existing` or `Start::Join`",
+                ));
             }
-            let directory = exclude_rivals(bound, &responder, directory, None, seeds, progress).await?;
+            if start.may_create() && is_empty {
+                require_unclaimed(bound, responder.inbox()).await?;
+            }
+            bound.is_creator = start == Start::Create;
+            bound.is_lone_founder = start == Start::Bootstrap && may_found(bound);
+            let directory = check_rivalry(bound, &responder, (directory, seeds), progress).await?;
             return begin(bound, directory, start, stored, progress).await;
         }
         Entry::Bootstrap(peers) => peers,
@@ -116,8 +131,8 @@ pub(super) async fn enter(
         let (known, directory) = bound.environment.blocking(read).await?;
         let earlier = names?.remove(&store).flatten();
         Search::new(bound, &responder, store, &peers, progress)?.relocate(earlier, known).await?;
-        let directory =
-            exclude_rivals(bound, &responder, directory, Some(peers.clone()), Vec::new(), progress).await?;
+        bound.is_lone_founder = lists_only_itself(bound).await;
+        let directory = check_rivalry(bound, &responder, (directory, Vec::new()), progress).await?;
         // A beacon may have added seeds to the list.
         let has_list = |seeds: &&Vec<String>| seeds.starts_with(&peers);
         let seeds = stored.as_ref().map(|it| Some(&it.seeds).filter(has_list).unwrap_or(&peers).clone());
@@ -128,6 +143,7 @@ pub(super) async fn enter(
     hairpin.enable(bound.address, bound.endpoint.ports().address);
     let decision = Search::new(bound, &responder, store, &peers, progress)?.decide().await?;
     hairpin.disable();
+    bound.is_lone_founder = lists_only_itself(bound).await;
     carry_out(bound, directory, decision, peers, progress).await
 }
 
@@ -164,49 +180,29 @@ async fn carry_out(
     Ok((directory, plan, None))
 }
 
-/// Fails if the node must not start next to the cluster of a peer.
-async fn exclude_rivals(
+/// On a port that the system chooses, a new cluster never gets the clients of an earlier one.
+fn may_found(bound: &BoundNode) -> bool {
+    !bound.options.join_only && bound.options.address.port() != 0
+}
+
+async fn lists_only_itself(bound: &BoundNode) -> bool {
+    let [only] = bound.list.as_slice() else { return false };
+    may_found(bound) && is_own_address(bound, only).await
+}
+
+/// Applies the [rule for two clusters](crate::replica::rivalry). `seeds` are those of `Start::Join`.
+async fn check_rivalry(
     bound: &BoundNode,
     responder: &BootstrapResponder,
-    mut directory: Directory,
-    list: Option<Vec<String>>,
-    seeds: Vec<String>,
+    (mut directory, seeds): (Directory, Vec<String>),
     progress: &Progress,
 ) -> Result<Directory, StartError> {
-    let own = (bound.host(), bound.options.cluster_name.clone());
-    let read = move || Rivals::of(&mut directory, own, list, seeds).map(|rivals| (directory, rivals));
-    let (mut directory, rivals) = bound.environment.blocking(read).await?;
-    let Some((rivals, mut old)) = rivals else { return Ok(directory) };
-    let contested = OptionFuture::from(old.as_ref().map(OldCluster::contested));
-    let found = {
-        let mut find = pin!(rivals.find(bound, responder, old.as_mut(), progress));
-        tokio::select! {
-            biased;
-            Some(Some(record)) = contested => {
-                let store = move || directory.record.set_takeover(&record).map(|()| directory);
-                directory = bound.environment.blocking(store).await?;
-                find.await
-            }
-            found = &mut find => found,
-        }
-    };
-    // Store the rival's members. A supervisor restarts a refused node, perhaps just while they are down.
-    let store = move || {
-        let Some((peer, members)) = found else {
-            directory.record.set_rivals(&[])?;
-            old.map_or(Ok(()), |it| directory.record.set_takeover(&it.grant()))?;
-            return Ok(directory);
-        };
-        let mut known = directory.record.rivals()?;
-        for member in [peer.clone()].into_iter().chain(members) {
-            if !includes(&known, &member) && known.len() < MAX_NODES {
-                known.push(member);
-            }
-        }
-        directory.record.set_rivals(&known)?;
-        Err(StartError::OtherCluster(peer))
-    };
-    bound.environment.blocking(store).await
+    // A name for all nodes also resolves to this one, and no restart should depend on the DNS records of the moment.
+    if bound.is_lone_founder && !bound.starts_like_etcd && bound.list.iter().all(|it| bound.is_at(it)) {
+        let check = move || require_no_lone_founder(&mut directory).map(|()| directory);
+        directory = bound.environment.blocking(check).await?;
+    }
+    await_facts(bound, responder.inbox(), (directory, seeds), |step| progress.report(step)).await
 }
 
 /// Bootstraps or joins a cluster, unless the node has already done so.

@@ -16,7 +16,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use synod_membership::configuration::{Configuration, Seat};
 use synod_tcp::Network;
 use synod_transport::ids::{ClusterId, NodeId};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::progress::Progress;
 use crate::base::error::StartError;
@@ -33,6 +33,9 @@ const LONELY_TIMEOUTS: u32 = 5;
 
 /// How long a node that has an id asks whether that is still valid, before it starts with it.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// For how long a new node bears seeds of different clusters. After a restore, an old node stops once it has seen that this one is empty.
+const CONFLICT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Asks a cluster to add this node as a learner.
 pub(super) struct Joiner {
@@ -156,9 +159,12 @@ impl Joiner {
 
     /// Repeats a request until its response is final, or `gives_up` returns true.
     async fn insist(&self, request: &Request, gives_up: impl Fn() -> bool) -> Result<Response, StartError> {
-        let (mut retry, mut warned) = (Retry::forever(), Vec::new());
+        let (mut retry, mut warned, mut conflict) = (Retry::forever(), Vec::new(), None);
         loop {
             match self.cluster.request(request.clone()).await {
+                Response::Refused(_)
+                    if !self.cluster.has_met()
+                        && conflict.get_or_insert_with(Instant::now).elapsed() < CONFLICT_TIMEOUT => {}
                 Response::Refused(why) | Response::Unsupported(why) | Response::Denied(why) => {
                     return Err(StartError::Refused(why));
                 }

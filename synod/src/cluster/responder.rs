@@ -9,10 +9,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::base::environment::wall_time;
-use crate::base::message::takeover::{TAKEN_OVER, Takeover};
 use crate::net::endpoint::Ports;
-use crate::net::rpc::{Contender, Description, Request, Response, Rpc, Server, Stage, serve};
+use crate::net::rpc::{Description, Request, Response, Rpc, Server, Stage, serve};
 use crate::replica::group::launch::BoundNode;
+use crate::replica::rivalry::inbox::Inbox;
 use crate::services::permissions::authorize;
 use crate::storage::record::{HostNames, NodeIdentity};
 
@@ -28,6 +28,7 @@ pub(super) struct BootstrapResponder {
 struct Answers {
     store: u64,
     state: Mutex<State>,
+    inbox: Inbox,
 }
 
 #[derive(Default)]
@@ -39,18 +40,14 @@ struct State {
     cluster_name: Option<String>,
     /// Whether the node has confirmed to the first peer that it is empty, since its own round began.
     is_outdated: bool,
-    contender: Option<Contender>,
-    takeover: Option<Takeover>,
     stored_cluster: Option<[u8; 16]>,
     /// The other members of a cluster that has a member with this node's name, according to the latest beacon.
     members: Vec<String>,
-    /// The senders of recent beacons.
-    callers: Vec<String>,
 }
 
 impl BootstrapResponder {
     pub(crate) fn open(ports: &Ports, store: u64) -> Self {
-        let answers = Arc::new(Answers { store, state: Mutex::default() });
+        let answers = Arc::new(Answers { store, state: Mutex::default(), inbox: Inbox::default() });
         let server = Server {
             handler: answers.clone(),
             authorize,
@@ -79,24 +76,13 @@ impl BootstrapResponder {
         }
     }
 
-    /// From now on, tells peers that this node is about to start a cluster on its own.
-    pub(super) fn contend(&self, contender: Contender) {
-        self.answers.lock().contender = Some(contender);
-    }
-
-    /// Lets an old cluster without a quorum stop for this node, or with `None` no longer.
-    pub(super) fn take_over(&self, takeover: Option<Takeover>) {
-        self.answers.lock().takeover = takeover;
+    pub(super) fn inbox(&self) -> &Inbox {
+        &self.answers.inbox
     }
 
     /// The members that a beacon has named since this node has confirmed that it is empty.
     pub(super) fn members(&self) -> Vec<String> {
         self.answers.lock().members.clone()
-    }
-
-    /// The nodes that have sent a beacon since the last call.
-    pub(super) fn take_callers(&self) -> Vec<String> {
-        std::mem::take(&mut self.answers.lock().callers)
     }
 
     pub(super) fn begin_round(&self) {
@@ -124,6 +110,9 @@ impl Answers {
 #[async_trait]
 impl Rpc for Answers {
     async fn request(&self, request: Request) -> Response {
+        if request == Request::DeclareLost {
+            return self.inbox.declare_lost().await;
+        }
         let mut state = self.lock();
         let (caller, is_confirming) = match (request, &state.listener) {
             (Request::Describe { store, is_confirming, .. }, _) => (store, is_confirming),
@@ -134,22 +123,21 @@ impl Rpc for Answers {
                 return Response::Done(Bytes::new());
             }
             (Request::Beacon(it), _) => {
-                let sender = it.others.into_iter().next().filter(|it| !state.callers.contains(it));
-                state.callers.extend(sender);
-                state.callers.truncate(MAX_NODES);
-                return Response::Done(if state.takeover.is_some() {
-                    TAKEN_OVER.into()
-                } else {
-                    Bytes::new()
-                });
+                self.inbox.hear(*it);
+                return Response::Done(Bytes::new());
             }
-            (Request::Takeover, _) => return Response::postcard(&state.takeover),
             _ => return Response::NotDone("this node is starting".to_owned()),
         };
         state.is_outdated |= is_confirming && caller != self.store;
         let names = HostNames::from_iter(state.name.clone().map(|name| (self.store, Some(name))));
-        let (store, stage, contender) = (self.store, state.stage.clone(), state.contender);
-        let own = Description { store, names, time: wall_time(), stage, contender, ..Description::default() };
+        let (store, stage) = (self.store, state.stage.clone());
+        let own = self.inbox.describe(Description {
+            store,
+            names,
+            time: wall_time(),
+            stage,
+            ..Description::default()
+        });
         let (cluster_name, stored_cluster) = (state.cluster_name.clone(), state.stored_cluster);
         Response::Description(Box::new(Description { cluster_name, stored_cluster, ..own }))
     }

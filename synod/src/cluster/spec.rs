@@ -129,7 +129,7 @@ impl NodeSpec {
             storage, options, network, environment, engine, skipped, extras, progress, listen, ..
         } = self;
         let (must_exist, seeds) = (
-            matches!(&entry, Entry::Start(start) if *start == Start::Existing || *start == Start::Bootstrap && options.join_only),
+            matches!(&entry, Entry::Start(start) if *start == Start::Existing || start.may_create() && options.join_only),
             entry.seeds(),
         );
         storage.await_databases().await?;

@@ -69,6 +69,7 @@ pub(crate) struct Extras {
     pub(crate) group_stores: CustomStores,
     pub(crate) join_check: Option<JoinCheck>,
     pub(crate) copy_check: Option<CopyCheck>,
+    pub(crate) starts_like_etcd: bool,
     catalog: Arc<Mirror>,
 }
 
@@ -112,7 +113,7 @@ impl Startup {
     pub(crate) async fn run(self, name: Option<String>, entry: Entry) -> Result<RunningNode, StartError> {
         let Self { mut bound, found, app, skipped, mut extras, hairpin, progress } = self;
         let (app_type, builtins) = (app.app_type, extras.builtins());
-        bound.join_check = extras.join_check.take();
+        (bound.join_check, bound.starts_like_etcd) = (extras.join_check.take(), extras.starts_like_etcd);
         let entered = async {
             let mut directory = match found {
                 Found::Intact(directory) => directory,
@@ -408,7 +409,7 @@ async fn is_current_after_rebuild(group: &DefaultReplica, condition: &Condition)
 
 /// Says what a new member waits for, and warns if that takes long.
 async fn explain_catch_up(group: &DefaultReplica, is_founding: bool, progress: &Progress) -> Infallible {
-    let own = group.changes.names.of(group.store).unwrap_or_else(|| group.address.to_string());
+    let own = group.host();
     let step = if is_founding { "waiting for the first leader" } else { "catching up with the leader" };
     let step = format!(
         "{step}. Its peers must be able to reach it at {own}; if they need another address, as behind a NAT, set `advertise`"

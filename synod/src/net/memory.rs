@@ -123,6 +123,11 @@ impl MemoryNetwork {
         self.shared.links.send_modify(|links| links.rejected.extend(both));
     }
 
+    /// Like [`reject`](Self::reject), but only for the connections that the other host opens.
+    pub fn reject_incoming(&self, from: &Self) {
+        self.shared.links.send_modify(|links| links.rejected.extend([(from.host, self.host)]));
+    }
+
     /// Silently drops all further bytes of the connections that are open on the whole network, as a firewall does that has lost its state. New
     /// connections work.
     pub fn forget_connections(&self) {

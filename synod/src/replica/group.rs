@@ -2,7 +2,6 @@
 
 pub(crate) mod launch;
 pub(crate) mod lifecycle;
-pub(crate) mod takeover;
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -22,6 +21,7 @@ use super::app::requests::Serve;
 use super::app::versions::Versions;
 use super::health::LocalHealth;
 use super::members::changes::{Changes, Removal};
+use super::rivalry::state::Rivalry;
 use super::upkeep::shrinking::Shrinker;
 use super::upkeep::space::Space;
 use crate::base::error::OperationError;
@@ -72,7 +72,7 @@ pub(crate) struct DefaultReplica {
     /// The peers that this node was given for `bootstrap`.
     pub(super) list: Vec<String>,
     pub(super) cluster_name: Option<String>,
-    pub(super) rivalry: takeover::Rivalry,
+    pub(crate) rivalry: Rivalry,
     /// Set while the advertised IP address doesn't lead to this node.
     pub(super) stale_address: watch::Sender<Option<String>>,
     /// Why the node was told to stop.
@@ -115,6 +115,11 @@ impl DefaultReplica {
 
     pub(crate) fn members(&self) -> Configuration {
         self.changes.members()
+    }
+
+    /// The `host:port` that this node advertises.
+    pub(crate) fn host(&self) -> String {
+        self.changes.names.of(self.store).unwrap_or_else(|| self.address.to_string())
     }
 
     /// Where the other members are.
@@ -245,7 +250,8 @@ impl DefaultReplica {
         self.changes.stand_ins(members, id).into_iter().find(|it| members.votes(*it))
     }
 
-    fn describe(&self, caller: u64, name: Option<String>, health: NodeHealth) -> Response {
+    fn describe(&self, caller: u64, name: Option<String>, health: NodeHealth) -> Box<Description> {
+        let origin = self.rivalry.origin.borrow().clone();
         let names = &self.changes.names;
         names.learn(caller, [(caller, name)].into(), &self.members());
         self.versions.met(&self.members(), caller);
@@ -257,7 +263,7 @@ impl DefaultReplica {
         let is_connected = |(id, _): &(NodeId, &Member)| self.changes.peers.reached(*id).is_some();
         let connected =
             self.members().iter().filter(is_connected).map(|(_, member)| member.store.0).collect();
-        Response::Description(Box::new(Description {
+        Box::new(Description {
             store: self.store.0,
             id: Some(self.identity.id.get()),
             connected,
@@ -266,10 +272,11 @@ impl DefaultReplica {
             stage,
             is_full: health.causes.contains(&Cause::DiskFull),
             health: Some(health),
-            restoration: self.rivalry.restoration.borrow().clone(),
-            configuration: Some(self.changes.version().index.get()),
-            has_quorum: Some(self.has_quorum(&[])),
-            self_listed: self.self_listed(),
+            restoration: origin.restoration,
+            declared_lost: origin.declared_lost,
+            side: None,
+            has_quorum: Some(self.has_quorum()),
+            is_restored: false,
             stored_cluster: None,
             caller_moved_to: self.changes.names.moved_to(StoreId(caller)),
             contender: None,
@@ -277,7 +284,7 @@ impl DefaultReplica {
             program: self.versions.own(),
             candidacy: self.candidacy(),
             reads_like_d5204a4: self.versions.reads_like_d5204a4.load(Relaxed),
-        }))
+        })
     }
 
     pub(crate) async fn require_removable(&self, id: u64) -> Result<(), Response> {
@@ -373,17 +380,26 @@ impl Rpc for DefaultReplica {
                 Box::pin(self.snapshot(node)).await.map_or_else(|it| it, Response::cbor)
             }
             Request::Replica(request) => Box::pin(self.answer_sibling(request, None)).await,
-            Request::Describe { store, name, .. } => self.describe(store, name, self.changes.health.get()),
-            Request::Checkup { committed } => {
-                self.describe(0, None, Box::pin(self.changes.health.check_up(committed)).await)
+            Request::Describe { store, name, .. } => {
+                let mut own = self.describe(store, name, self.changes.health.get());
+                own.side = (store == 0).then(|| self.side());
+                Response::Description(own)
             }
-            Request::Poll { groups, checkup } => {
-                self.describe(0, None, Box::pin(self.changes.health.report(&groups, checkup)).await)
+            Request::Checkup { committed } => Response::Description(self.describe(
+                0,
+                None,
+                Box::pin(self.changes.health.check_up(committed)).await,
+            )),
+            Request::Poll { groups, checkup } => Response::Description(self.describe(
+                0,
+                None,
+                Box::pin(self.changes.health.report(&groups, checkup)).await,
+            )),
+            Request::Beacon(beacon) => self.answer_beacon(*beacon),
+            Request::DeclareLost => {
+                Response::Refused("this node is running, and waits for no other cluster".to_owned())
             }
-            Request::Beacon(beacon) => self.answer_beacon(&beacon),
-            Request::Takeover => Response::postcard(&self.takeover()),
-            Request::Judge { takeover, is_final } => self.judge(*takeover, is_final),
-            Request::Unused30 | Request::Unused31 => {
+            Request::Unused30 | Request::Unused31 | Request::Unused32 | Request::Unused33 => {
                 Response::Unsupported("the request is obsolete".to_owned())
             }
             Request::Overview => self.require_leader().map_or_else(|redirect| redirect, |_| self.overview()),

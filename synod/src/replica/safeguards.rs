@@ -1,8 +1,7 @@
-//! Keeps a node from serving with lost, copied or superseded data, and from creating a second cluster.
+//! Keeps a node from serving with lost or copied data, and lets an empty node find its cluster.
 
 pub(crate) mod beacon;
 pub(super) mod checkpoint;
 pub(crate) mod introduction;
 pub(crate) mod peers;
 pub(crate) mod repair;
-pub(crate) mod rivalry;

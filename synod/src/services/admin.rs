@@ -4,13 +4,17 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
+use synod_tcp::Network;
 use tokio::time::timeout;
 
 use super::redundancy::survey::Redundancy;
 use crate::base::message::SnapshotReport;
 use crate::base::message::program::NodeDetails;
-use crate::net::rpc::{MemberStatus, NodeStatus, Overview, Request, Response, Router, Rpc, until_final};
+use crate::net::rpc::{
+    MemberStatus, NodeStatus, Overview, Probe, Request, Response, Router, Rpc, Target, until_final,
+};
 
 /// The shortest timeout of an operation, so that a timeout of zero still allows one attempt or a few.
 const MIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -219,6 +223,30 @@ impl Admin {
             response if response.is_temporary() => Err(AdminError::Unavailable(response.to_string())),
             response => Ok(response),
         }
+    }
+}
+
+/// See [`Remote::declare_lost`](crate::Remote::declare_lost).
+pub(crate) fn declare_lost<'a>(
+    network: &'a Arc<dyn Network>,
+    node: &'a str,
+    timeout: Duration,
+) -> BoxFuture<'a, Result<(), AdminError>> {
+    Box::pin(async move {
+        let target = Target::parse(node).map_err(|error| AdminError::Refused(error.to_string()))?;
+        let node = Admin::new(Arc::new(Starting(Arc::clone(network), target))).with_timeout(timeout);
+        node.until_done(&Request::DeclareLost).await.map(drop)
+    })
+}
+
+/// A node that may be starting, which a [`Router`] doesn't talk to.
+struct Starting(Arc<dyn Network>, Target);
+
+#[async_trait::async_trait]
+impl Rpc for Starting {
+    async fn request(&self, request: Request) -> Response {
+        let response = Probe::new(&self.0, self.1.clone()).request(request).await;
+        response.unwrap_or_else(|unsent| Response::NotDone(unsent.why))
     }
 }
 

@@ -67,6 +67,7 @@ fn required_role(request: &Request) -> Role {
         | Request::Migrate
         | Request::Snapshot { .. }
         | Request::ResetTime
+        | Request::DeclareLost
         | Request::Backup(_) => Role::Admin,
         Request::Join { .. }
         | Request::Move { .. }
@@ -75,8 +76,8 @@ fn required_role(request: &Request) -> Role {
         | Request::Beacon(_)
         | Request::Unused30
         | Request::Unused31
-        | Request::Takeover
-        | Request::Judge { .. }
+        | Request::Unused32
+        | Request::Unused33
         | Request::Checkup { .. }
         | Request::Poll { .. }
         | Request::Replica(_)

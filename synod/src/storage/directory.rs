@@ -39,11 +39,12 @@ use super::copies::Lineage;
 use super::outvoted::Outvoted;
 use super::owner::{Expected, Owner};
 use super::record::{NodeIdentity, NodeRecord};
-use super::recovery::{RecoveryOptions, replay, successor};
+use super::recovery::{RecoveryOptions, is_recovered, replay, successor};
 use super::sources::Sources;
 use super::{Location, Log, Monitor, Snapshots, Storage, Stores};
 use crate::base::environment::Environment;
 use crate::base::error::{Loss, StartError};
+use crate::base::message::rivalry::{Hosts, Restoration};
 use crate::base::protocol::ProtocolTag;
 use crate::net::rpc::InitialCluster;
 
@@ -212,6 +213,8 @@ impl Directory {
             self.configurations()?.iter().map(|(_, it)| it.next_id()).fold(NodeId::ZERO, NodeId::max);
         let recovered =
             Recovered { place: identity, certain, last: replay.last, next: replay.at.index.next() };
+        let rival = self.rival_after_recovery(old.cluster)?;
+        self.record.set_first_rival(identity.cluster, rival)?;
         // From here on, the old nodes refuse this one, and it refuses them.
         self.record.set_joining(None)?;
         self.record.identity.store = self.environment.random().map_err(StartError::no_random_numbers)?;
@@ -221,6 +224,32 @@ impl Directory {
         let (log, snapshots) = self.stores.both()?;
         replay.install(log, snapshots, &survivor.reserve_ids_below(next_id))?;
         Ok(recovered)
+    }
+
+    /// The hosts of this node's cluster, and of the earlier one if the node is still waiting for that.
+    fn rival_after_recovery(&mut self, lost: ClusterId) -> Result<Option<Hosts>, StartError> {
+        let (names, name, stored) =
+            (self.record.names()?, self.record.name_cluster(None)?, self.record.rivalry()?);
+        let advertised =
+            |it: &Member| names.get(&it.store.0).cloned().flatten().unwrap_or_else(|| it.address.to_string());
+        let latest = self.configurations()?.into_iter().max_by_key(|(at, _)| at.index);
+        let own = latest.map(|(_, members)| Hosts::of((lost, name), &members, advertised));
+        let Some(earlier) = stored.rival.filter(|_| stored.stop.is_none()) else { return Ok(own) };
+        let mut rival = own.filter(|it| it.members.len() > 1).unwrap_or_default();
+        rival.merge(earlier);
+        Ok(Some(rival))
+    }
+
+    /// When this cluster was restored or recovered, if it was. Until the first node has stored that, it is the index of its configuration.
+    pub(crate) fn restoration(&mut self) -> Result<Option<Restoration>, StartError> {
+        let Some(cluster) = self.record.node_identity.map(|it| it.cluster).filter(|it| is_recovered(*it))
+        else {
+            return Ok(None);
+        };
+        match self.record.restoration()?.filter(|it| it.cluster == cluster.0.to_be_bytes()) {
+            None => Ok(self.alone_since()?.map(|since| Restoration::new(cluster, since.get()))),
+            stored => Ok(stored),
+        }
     }
 
     /// The last entry in the log or the snapshot.

@@ -14,12 +14,11 @@
 //! | `sources` | the replicas whose state is from a snapshot that no comparison has confirmed yet |
 //! | `rebuilt`, `replaced-logs` | the differences for which replicas were rebuilt, and how far the node's earlier shared logs had come |
 //! | `address`, `names`, `peers`, `versions` | the node's last address, and the members' host names, addresses and programs |
-//! | `restoration`, `takeover`, `rivals`, `superseded` | where this cluster was restored or recovered, what the old one has answered, and which cluster has stopped this node |
-//! | `self-listed` | the members whose list for `bootstrap` names only themselves |
+//! | `restoration`, `rivalry` | when this cluster was restored or recovered, and which other cluster must be lost before this node starts |
 //!
-//! The node can do without the records in the last four rows, so it treats a damaged one as missing.
+//! The node can do without the records in the last three rows, so it treats a damaged one as missing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -32,7 +31,7 @@ use synod_transport::store::{StateStore, StoreError};
 
 use super::identity::{Identity, encode};
 use crate::base::environment::Environment;
-use crate::base::message::takeover::{Restoration, Takeover};
+use crate::base::message::rivalry::{Hosts, Restoration};
 use crate::net::rpc::InitialCluster;
 
 /// Contains the id of a store that peers have refused as outdated. Recovery chooses a new id.
@@ -43,11 +42,10 @@ const INITIAL_CLUSTER: &str = "charter";
 pub(crate) const PEERS: &str = "peers";
 const NAMES: &str = "names";
 const ADDRESS: &str = "address";
+const RIVALRY: &str = "rivalry";
+/// In format version 7, the members of the cluster that has stopped this node.
 const RIVALS: &str = "rivals";
 const RESTORATION: &str = "restoration";
-const SELF_LISTED: &str = "self-listed";
-const SUPERSEDED: &str = "superseded";
-const TAKEOVER: &str = "takeover";
 const DATABASE: &str = "database";
 const LEGACY: &str = "legacy";
 const CLUSTER_NAME: &str = "cluster-name";
@@ -75,25 +73,32 @@ pub(crate) struct Joining {
     pub(crate) has_data: bool,
 }
 
-/// A restore or a recovery that has stopped this node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Superseded {
-    pub(crate) by: Takeover,
-    /// The id of the member that it has replaced.
-    pub(crate) member: u64,
-    /// The log index of the configuration in which this node has found that member.
-    pub(crate) configuration: u64,
-    /// This node's list for `bootstrap` at that time.
-    pub(crate) list: Vec<String>,
+/// What a node knows for the [rule for two clusters](crate::replica::rivalry).
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct RivalryRecord {
+    /// The cluster that this one was restored or recovered from, or that has stopped this node, until it is known to be lost.
+    pub(crate) rival: Option<Hosts>,
+    /// Whether a node of the rival has called or answered.
+    pub(crate) is_heard: bool,
+    pub(crate) stop: Option<Stop>,
+    /// The cluster that an operator has declared lost, so that this one could start.
+    pub(crate) declared_lost: Option<[u8; 16]>,
+    /// Whether the node has had other members while its settings couldn't create a cluster alone.
+    pub(crate) has_safe_settings: bool,
 }
 
-/// How far a restored or recovered node has come in replacing a member of the old cluster.
-#[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub(crate) struct TakeoverRecord {
-    /// The takeover with which the node has last started.
-    pub(crate) granted: Option<Takeover>,
-    /// Whether it has seen the old cluster work since.
-    pub(crate) is_contested: bool,
+/// The last cluster that has stopped this node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Stop {
+    pub(crate) cluster: [u8; 16],
+    /// A configuration at or above this index shows that the operator has kept this node's cluster instead.
+    pub(crate) discarded_at: u64,
+}
+
+impl RivalryRecord {
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.stop.is_some() && self.rival.is_some()
+    }
 }
 
 /// A node's identity and its other small records. All methods block.
@@ -235,43 +240,31 @@ impl NodeRecord {
         self.set(RESTORATION, restoration)
     }
 
-    pub(crate) fn takeover(&self) -> Result<Option<TakeoverRecord>, StoreError> {
-        self.identity.get(TAKEOVER)
-    }
-
-    /// A node must also start on a full disk.
-    pub(crate) fn set_takeover(&mut self, takeover: &TakeoverRecord) -> Result<(), StoreError> {
-        match self.set(TAKEOVER, Some(takeover)) {
-            Err(StoreError::Full) => tracing::warn!("no space to record the answer of the old cluster"),
-            done => done?,
+    pub(crate) fn rivalry(&self) -> Result<RivalryRecord, StoreError> {
+        if let Some((cluster, record)) = self.identity.get::<(u128, RivalryRecord)>(RIVALRY)? {
+            return Ok(if self.node_identity.is_some_and(|it| it.cluster.0 == cluster) {
+                record
+            } else {
+                Default::default()
+            });
         }
-        Ok(())
+        let rival = self.identity.get(RIVALS)?.map(|members| Hosts::of_voters(ClusterId(0), None, members));
+        let stop = rival.is_some().then_some(Stop { cluster: [0; 16], discarded_at: u64::MAX });
+        Ok(RivalryRecord { rival, stop, ..RivalryRecord::default() })
     }
 
-    /// The data directories of the members whose list for `bootstrap` names only themselves.
-    pub(crate) fn self_listed(&self) -> Result<BTreeSet<u64>, StoreError> {
-        self.identity.get(SELF_LISTED).map(Option::unwrap_or_default)
+    pub(crate) fn set_rivalry(&mut self, record: &RivalryRecord) -> Result<(), StoreError> {
+        match self.node_identity {
+            Some(NodeIdentity { cluster, .. }) if self.rivalry()? != *record => {
+                self.set(RIVALRY, Some(&(cluster.0, record)))
+            }
+            _ => Ok(()),
+        }
     }
 
-    pub(crate) fn set_self_listed(&mut self, stores: &BTreeSet<u64>) -> Result<(), StoreError> {
-        self.set(SELF_LISTED, Some(stores).filter(|stores| !stores.is_empty()))
-    }
-
-    pub(crate) fn superseded(&self) -> Result<Option<Superseded>, StoreError> {
-        self.identity.get(SUPERSEDED)
-    }
-
-    pub(crate) fn set_superseded(&mut self, superseded: Option<&Superseded>) -> Result<(), StoreError> {
-        self.set(SUPERSEDED, superseded)
-    }
-
-    /// The members of the cluster that has stopped this node, or kept it from starting.
-    pub(crate) fn rivals(&self) -> Result<Vec<String>, StoreError> {
-        self.identity.get(RIVALS).map(Option::unwrap_or_default)
-    }
-
-    pub(crate) fn set_rivals(&mut self, rivals: &[String]) -> Result<(), StoreError> {
-        self.set(RIVALS, Some(&rivals).filter(|rivals| !rivals.is_empty()))
+    /// Stores the rival of a restored or recovered cluster, before the node takes that cluster's id.
+    pub(crate) fn set_first_rival(&mut self, own: ClusterId, rival: Option<Hosts>) -> Result<(), StoreError> {
+        self.set(RIVALRY, Some(&(own.0, RivalryRecord { rival, ..RivalryRecord::default() })))
     }
 
     /// Whether the default group's database must name its owner. The record contains the current incarnation. An earlier release may drop the

@@ -14,14 +14,15 @@ use super::scrub::Scrub;
 use crate::storage::identity::VERSION;
 
 /// Records that count as missing if they are damaged. A node learns most of them again from its peers. Without `replaced-logs` and
-/// `takeover`, it only loses a safeguard against an operator's mistake.
-const HINTS: [&str; 11] = [
+/// `rivalry`, it only loses a safeguard against an operator's mistake. Only earlier releases write `rivals`, `self-listed`, `superseded` and `takeover`.
+const HINTS: [&str; 12] = [
     "address",
     "names",
     "peers",
     "rebuilt",
     "replaced-logs",
     "restoration",
+    "rivalry",
     "rivals",
     "self-listed",
     "superseded",

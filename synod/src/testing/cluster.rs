@@ -60,7 +60,7 @@ impl<A: App> Cluster<A> {
         let mut cluster = Self { network, hosts, build: Box::new(build) };
         for at in 0..nodes {
             cluster
-                .launch(at, if at == 0 { Start::Bootstrap } else { Start::Join(cluster.addresses()) })
+                .launch(at, if at == 0 { Start::Create } else { Start::Join(cluster.addresses()) })
                 .await?;
         }
         for node in cluster

@@ -58,7 +58,7 @@ async fn foreign_files_newer_versions_and_backups_from_the_future_are_refused() 
     let mut bytes = fs::read(file).unwrap();
     assert!(matches!(refused(data.path(), &[b'x'; 200]), BackupError::NotABackup(_)));
     assert!(matches!(restore(data.path(), &data.path().join("new")), Err(BackupError::NotABackup(_))));
-    assert!(matches!(refused(data.path(), &[&bytes[..8], &[3, 0, 0, 0]].concat()), BackupError::Newer(_, 3)));
+    assert!(matches!(refused(data.path(), &[&bytes[..8], &[4, 0, 0, 0]].concat()), BackupError::Newer(_, 4)));
     bytes[54] += 1;
     let checksum = crc32c(0, &bytes[16..68]);
     bytes[12..16].copy_from_slice(&checksum.to_le_bytes());

@@ -84,7 +84,7 @@ async fn a_restored_lock_service_grants_no_lock_until_earlier_leases_have_ended(
 async fn a_suspension_and_its_end_survive_joins_new_leaders_and_restarts() {
     for protocol in PROTOCOLS {
         let old = new_hosts(protocol);
-        let first = old.start::<Texts>(0, Start::Bootstrap).await;
+        let first = old.start::<Texts>(0, Start::Create).await;
         let (_second, survivor) =
             (old.start::<Texts>(1, join(&first)).await, old.start::<Texts>(2, join(&first)).await);
         voters(&first, 3).await;
@@ -95,8 +95,9 @@ async fn a_suspension_and_its_end_survive_joins_new_leaders_and_restarts() {
         in_memory(&hosts.memories[0], protocol).recover().await.unwrap();
 
         // The recovered node never sees a request for a lock while it leads.
-        let first = hosts.start::<Texts>(0, Start::Existing).await;
-        let mut nodes = vec![hosts.start::<Texts>(1, join(&first)).await, hosts.start(2, join(&first)).await];
+        let start = |at| hosts.start::<Texts>(at, if at == 0 { Start::Existing } else { hosts.entry(at) });
+        let (first, second) = tokio::join!(start(0), start(1));
+        let mut nodes = vec![second, start(2).await];
         voters(&first, 3).await;
         nodes.insert(0, first);
         let lead =

@@ -31,7 +31,11 @@ impl Cluster {
     }
 
     async fn node(&self, number: usize, dir: &str) -> Result<SumNode, StartError> {
-        let start = if number == 1 { Start::Bootstrap } else { Start::join([self.addresses[0].to_string()]) };
+        let start = if number == 1 && !self.dir(dir).exists() {
+            Start::Create
+        } else {
+            Start::join([self.addresses[0].to_string()])
+        };
         let opening = Node::builder(self.dir(dir), Sum::default())
             .listen(self.addresses[number - 1])
             .options(|options| {
@@ -103,7 +107,12 @@ async fn restore_a_backup(protocol: Protocol, starts: usize, write: Option<u64>)
     // As the only survivor, it could still become a new cluster.
     let service = Replica::new(Sum::default()).unwrap();
     DataDirectory::open(cluster.dir("backup")).unwrap().recover(service, cluster.addresses[0]).unwrap();
-    assert_eq!(soon(cluster.node(1, "backup").await.unwrap().client().call(&1)).await, Ok(1));
+    let (remote, address) =
+        (synod::Remote::connect([cluster.addresses[0].to_string()]), cluster.addresses[0].to_string());
+    let (node, declared) =
+        tokio::join!(cluster.node(1, "backup"), remote.declare_lost(&address, Duration::from_secs(60)));
+    declared.unwrap();
+    assert_eq!(soon(node.unwrap().client().call(&1)).await, Ok(1));
 }
 
 #[tokio::test]

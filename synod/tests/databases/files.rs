@@ -55,7 +55,10 @@ impl Site {
 
     /// Node 0 bootstraps, and the others join it.
     pub(super) async fn start(&self, at: usize) -> Result<LedgerNode, StartError> {
-        soon(self.builder(at).start(self.hosts.entry(at))).await
+        let has_node =
+            ["identity/peers.state", "snapshot/snapshot"].iter().any(|it| self.path(0).join(it).exists());
+        let first = if has_node { synod::Start::Existing } else { synod::Start::Create };
+        soon(self.builder(at).start(if at == 0 { first } else { self.hosts.entry(at) })).await
     }
 
     /// Starts node 0 with the entries 1 and 2 in both groups. Only the first is in the default group's snapshot.

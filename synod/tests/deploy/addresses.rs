@@ -130,7 +130,7 @@ async fn calls_on_a_node_that_has_failed_end_at_once() {
 async fn a_node_that_was_given_only_itself_joins_once_its_seeds_also_name_a_member() {
     let (network, storage) = (MemoryNetwork::seeded(0), MemoryStorage::new());
     let first = builder(&MemoryStorage::new()).network(network.host()).listen("localhost:7001");
-    let _first = first.start(Start::Bootstrap).await.unwrap();
+    let _first = first.start(Start::Create).await.unwrap();
     let node = || builder(&storage).network(network.host()).listen("localhost:7000");
     assert_says(soon(node().start(Start::join(["localhost:7000"]))).await.unwrap_err(), "is this one");
     let joined = soon(node().start(Start::join(["localhost:7000", "localhost:7001"]))).await.unwrap();

@@ -95,7 +95,7 @@ async fn a_node_that_is_not_in_the_list_joins() {
 #[tokio::test(start_paused = true)]
 async fn a_cluster_regroups_by_its_stored_names_after_all_addresses_have_changed() {
     let (mut hosts, mut nodes) = (hosts(3), Vec::new());
-    for (host, start) in hosts.iter().zip([Start::Bootstrap, Start::join(PEERS), Start::join(PEERS)]) {
+    for (host, start) in hosts.iter().zip([Start::Create, Start::join(PEERS), Start::join(PEERS)]) {
         nodes.push(host.builder().advertise(format!("{}:7000", host.name)).start(start).await.unwrap());
     }
     let client = Remote::connect_on(hosts[0].network.host(), ["db-1:7000"]).client::<Sum>();
@@ -147,7 +147,7 @@ async fn a_client_reaches_the_leader_although_its_name_leads_to_a_follower() {
 #[tokio::test(start_paused = true)]
 async fn nodes_that_advertise_the_same_name_dont_remove_each_other() {
     let (hosts, mut nodes) = (hosts(3), Vec::new());
-    for (host, start) in hosts.iter().zip([Start::Bootstrap, Start::join(PEERS), Start::join(PEERS)]) {
+    for (host, start) in hosts.iter().zip([Start::Create, Start::join(PEERS), Start::join(PEERS)]) {
         host.network.set_records("db", hosts.iter().map(|it| it.ip));
         nodes.push(host.builder().advertise("db:7000").start(start).await.unwrap());
     }
@@ -195,7 +195,7 @@ async fn a_node_joins_although_the_leader_started_with_a_stale_record_of_itself(
     let hosts = hosts(2);
     let first = hosts[0].builder().advertise("db-0:7000");
     hosts[0].network.set_records("db-0", [ip(9)]);
-    let first = first.start(Start::Bootstrap).await.unwrap();
+    let first = first.start(Start::Create).await.unwrap();
     hosts[0].network.set_records("db-0", [hosts[0].ip]);
     let _second =
         soon(hosts[1].builder().advertise("db-1:7000").start(Start::join(["db-0:7000"]))).await.unwrap();

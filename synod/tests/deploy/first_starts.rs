@@ -1,12 +1,12 @@
-//! A node that starts never stops a cluster that works.
+//! A restored or recovered node waits for a fact, and never stops a cluster that works.
 
 use std::time::Duration;
 
 use synod::{Protocol, Start};
 
-use super::hosts::{FIRST, Host, PEERS, Starting, assert_formed, assert_waiting, hosts, running};
+use super::hosts::{FIRST, Host, PEERS, Starting, assert_formed, assert_waiting, hosts, ip, running};
+use super::meetings::{MEETING, assert_stopped, named};
 use super::restores::{backed_up, restore};
-use super::takeovers::{MEETING, assert_stopped, named};
 use super::{PROTOCOLS, SumNode, Total, assert_says, pass, soon};
 
 /// Host 0 has been emptied and restored. The others have acknowledged a write since the backup.
@@ -19,29 +19,90 @@ async fn restored_member(protocol: Protocol) -> (Vec<Host>, Vec<SumNode>) {
     (hosts, old)
 }
 
-/// The node waits while the old cluster serves, and starts with the sum 5 once that is stopped.
-async fn assert_waits_for(old: &[SumNode], starting: Starting) -> Vec<SumNode> {
+/// The node waits while the old cluster serves, and also once that is stopped. After the declaration, it has the sum 5.
+async fn assert_waits_for(old: &[SumNode], host: &Host, starting: Starting) {
     let mut starting = [starting];
     assert_waiting(&mut starting).await;
+    assert_says(host.declare_lost().await.unwrap_err(), "still works on db-");
     for node in old {
         assert_eq!(node.ask(&Total).await, Ok(105));
     }
     for node in old {
         node.stop().await;
     }
-    let started = running(starting).await;
-    assert_eq!(started[0].ask(&Total).await, Ok(5));
-    started
+    assert_waiting(&mut starting).await;
+    let [starting] = starting;
+    let node = host.declared(starting).await;
+    assert_eq!(node.ask(&Total).await, Ok(5));
+    assert_says(host.declare_lost().await.unwrap_err(), "is running");
 }
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
-async fn a_restored_member_waits_until_its_working_cluster_is_stopped() {
+async fn a_restored_member_starts_once_another_member_answers_as_empty() {
     for protocol in PROTOCOLS {
-        let (mut hosts, old) = restored_member(protocol).await;
-        let restored = assert_waits_for(&old, hosts[0].bootstrap()).await;
+        let (mut hosts, _old) = restored_member(protocol).await;
+        let mut starting = [hosts[0].bootstrap()];
+        assert_waiting(&mut starting).await;
         hosts[1..].iter_mut().for_each(Host::wipe);
-        assert_formed(&[restored, running(hosts[1..].iter().map(Host::bootstrap)).await].concat()).await;
+        assert_waiting(&mut starting).await;
+        assert_formed(&running(starting.into_iter().chain([hosts[1].bootstrap()])).await).await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_stale_record_that_leads_to_the_restored_member_itself_is_no_fact() {
+    let (mut hosts, _) = restored_member(Protocol::Raft).await;
+    hosts[1..].iter_mut().for_each(Host::crash);
+    hosts[1].network.set_records(&hosts[1].name, [hosts[0].ip]);
+    assert_waiting(&mut [tokio::spawn(named(&hosts[0]).start(Start::Existing))]).await;
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_restored_member_waits_behind_a_firewall_that_resets_its_connections() {
+    for (protocol, list) in PROTOCOLS.into_iter().flat_map(|it| [(it, PEERS), (it, FIRST)]) {
+        let (hosts, old) = restored_member(protocol).await;
+        hosts[1..].iter().for_each(|it| it.network.reject_incoming(&hosts[0].network));
+        assert_waits_for(&old, &hosts[0], tokio::spawn(hosts[0].builder().bootstrap(list))).await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_restored_member_waits_while_all_old_nodes_crash_and_return() {
+    for (protocol, like_etcd) in PROTOCOLS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let (mut hosts, _old) = restored_member(protocol).await;
+        let start = |host: &Host| match like_etcd {
+            true => tokio::spawn(synod::internal::start_like_etcd(host.builder()).bootstrap(FIRST)),
+            false => host.bootstrap(),
+        };
+        let mut starting = [start(&hosts[0])];
+        assert_waiting(&mut starting).await;
+        hosts[1..].iter_mut().for_each(Host::crash);
+        assert_waiting(&mut starting).await;
+        starting[0].abort();
+        hosts[0].crash();
+        starting = [start(&hosts[0])];
+        assert_waiting(&mut starting).await;
+        let (old, [starting]) = (running(hosts[1..].iter().map(Host::bootstrap)).await, starting);
+        assert_waits_for(&old, &hosts[0], starting).await;
+    }
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn like_etcd_a_member_that_nobody_calls_serves_at_once_and_stops_no_old_member() {
+    for protocol in PROTOCOLS {
+        let (mut hosts, _) = restored_member(protocol).await;
+        hosts[1..].iter_mut().for_each(Host::crash);
+        let restored =
+            soon(synod::internal::start_like_etcd(hosts[0].builder()).bootstrap(FIRST)).await.unwrap();
+        assert_eq!(restored.ask(&Total).await, Ok(5));
+        let old = running(hosts[1..].iter().map(Host::bootstrap)).await;
+        assert_stopped(&[restored]).await;
+        assert_eq!(old[0].call(&1).await, Ok(106));
     }
 }
 
@@ -54,7 +115,7 @@ async fn a_restored_member_also_waits_if_it_lists_no_other_member() {
             true => tokio::spawn(hosts[0].builder().bootstrap(FIRST)),
             false => tokio::spawn(named(&hosts[0]).start(Start::Bootstrap)),
         };
-        assert_waits_for(&old, starting).await;
+        assert_waits_for(&old, &hosts[0], starting).await;
     }
 }
 
@@ -68,7 +129,8 @@ async fn a_recovered_member_asks_the_members_in_its_data_although_they_cannot_re
         hosts[0].builder().recover().await.unwrap();
         // The host has a new address, and its name still leads to the old one.
         let moved = named(&hosts[0]).listen("10.0.0.9:7000");
-        assert_waits_for(&old[1..], tokio::spawn(moved.start(Start::Existing))).await;
+        hosts[0].ip = ip(8);
+        assert_waits_for(&old[1..], &hosts[0], tokio::spawn(moved.start(Start::Existing))).await;
     }
 }
 
@@ -81,7 +143,7 @@ async fn a_quorum_that_has_yet_to_elect_its_leader_goes_on() {
         let slow = |it: &Host| it.builder().options(|it| it.consensus.election_timeout = MEETING);
         let old = running(hosts[1..].iter().map(|it| tokio::spawn(slow(it).bootstrap(PEERS)))).await;
         assert_eq!(old[0].status().leader, None);
-        assert_waits_for(&old, tokio::spawn(hosts[0].builder().bootstrap(FIRST))).await;
+        assert_waits_for(&old, &hosts[0], tokio::spawn(hosts[0].builder().bootstrap(FIRST))).await;
     }
 }
 
@@ -105,7 +167,7 @@ async fn a_waiting_node_takes_neither_a_restart_nor_a_partition_for_a_stop() {
         assert_waiting(&mut starting).await;
         hosts[0].network.heal();
         let [starting] = starting;
-        assert_waits_for(&old, starting).await;
+        assert_waits_for(&old, &hosts[0], starting).await;
     }
 }
 
@@ -115,18 +177,24 @@ async fn a_quorum_that_returns_in_time_goes_on() {
     let (mut hosts, mut old) = restored_member(Protocol::Raft).await;
     hosts[1].crash();
     pass(MEETING).await;
-    // The last old node learns of the takeover, and waits for newer members before it stops.
     let starting = hosts[0].bootstrap();
     pass(Duration::from_secs(3)).await;
     old[0] = running([hosts[1].bootstrap()]).await.remove(0);
-    assert_waits_for(&old, starting).await;
+    assert_waits_for(&old, &hosts[0], starting).await;
 }
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
 async fn a_trial_waits_when_it_gets_the_address_or_the_name_of_a_member() {
     for has_moved in [true, false] {
-        let (hosts, old) = restored_member(Protocol::Raft).await;
+        let (mut hosts, directory) = (hosts(3), tempfile::tempdir().unwrap());
+        let in_production =
+            |it: &Host| it.builder().options(|it| it.cluster_name = Some("production".to_owned()));
+        let old = running(hosts.iter().map(|it| tokio::spawn(in_production(it).bootstrap(PEERS)))).await;
+        old[0].call(&5).await.unwrap();
+        old[0].admin().backup(directory.path().join("backup")).await.unwrap();
+        restore(&mut hosts[..1], &directory).await;
+        old[1].call(&100).await.unwrap();
         let with_name = |name: &str| hosts[0].builder().options(|it| it.cluster_name = Some(name.to_owned()));
         let trial = match has_moved {
             true => soon(hosts[0].builder().listen("10.0.0.1:7001").bootstrap(["10.0.0.1:7001"])).await,
@@ -135,26 +203,22 @@ async fn a_trial_waits_when_it_gets_the_address_or_the_name_of_a_member() {
         pass(MEETING).await;
         trial.unwrap().stop().await;
 
-        let mut restarted = Vec::new();
-        for (node, host) in old.iter().zip(&hosts[1..]) {
-            node.stop().await;
-            let builder = host.builder().options(|it| it.cluster_name = Some("production".to_owned()));
-            restarted.push(soon(builder.bootstrap(PEERS)).await.unwrap());
-        }
-        assert_waits_for(&restarted, tokio::spawn(with_name("production").bootstrap(PEERS))).await;
+        assert_waits_for(&old[1..], &hosts[0], tokio::spawn(with_name("production").bootstrap(PEERS))).await;
     }
 }
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
-async fn a_restored_member_starts_next_to_an_old_node_without_a_quorum_and_stops_it() {
-    for (protocol, list) in PROTOCOLS.into_iter().flat_map(|it| [(it, PEERS), (it, FIRST)]) {
+async fn an_old_node_without_a_quorum_stops_once_the_other_hosts_run_the_new_cluster() {
+    for protocol in PROTOCOLS {
         let (mut hosts, old) = restored_member(protocol).await;
         hosts[1].wipe();
-        pass(MEETING).await;
-        let restored = soon(hosts[0].builder().bootstrap(list)).await.unwrap();
+        let mut starting = [hosts[0].bootstrap()];
+        assert_waiting(&mut starting).await;
+        assert!(!old[1].handle().status().stopped);
+        let new = running(starting.into_iter().chain([hosts[1].bootstrap()])).await;
         assert_stopped(&old[1..]).await;
-        assert_eq!(restored.call(&1).await, Ok(6));
+        assert_eq!(new[0].call(&1).await, Ok(6));
     }
 }
 
@@ -163,8 +227,7 @@ async fn a_restored_member_starts_next_to_an_old_node_without_a_quorum_and_stops
 async fn an_old_site_that_was_down_at_the_first_start_stops_although_it_boots_first_later() {
     let (mut hosts, _) = restored_member(Protocol::Raft).await;
     hosts[1..].iter_mut().for_each(Host::crash);
-    // This is the manual's way past silent peers. The next start has the usual list again.
-    assert_eq!(soon(hosts[0].builder().bootstrap(FIRST)).await.unwrap().call(&1).await, Ok(6));
+    assert_eq!(hosts[0].declared(hosts[0].bootstrap()).await.call(&1).await, Ok(6));
     hosts[0].crash();
     let old = running(hosts[1..].iter().map(Host::bootstrap)).await;
     assert_eq!(old[0].ask(&Total).await, Ok(105));
@@ -209,17 +272,15 @@ async fn a_host_that_boots_on_the_data_of_an_earlier_trial_stops_nobody() {
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
-async fn an_emptied_member_creates_no_cluster_unless_the_old_one_is_lost_or_has_another_name() {
-    for is_lost in [true, false] {
+async fn an_emptied_member_that_is_called_creates_no_cluster_unless_it_has_another_name() {
+    for has_quorum in [true, false] {
         let (mut hosts, old, _) = backed_up(Protocol::Raft).await;
-        hosts[0].wipe();
-        assert_says(soon(named(&hosts[0]).start(Start::Bootstrap)).await.unwrap_err(), "join through db-");
-        assert_eq!(old[1].call(&1).await, Ok(6));
-        if is_lost {
-            hosts[1].wipe();
-            pass(MEETING).await;
+        hosts[..if has_quorum { 1 } else { 2 }].iter_mut().for_each(Host::wipe);
+        for start in [Start::Bootstrap, Start::Create] {
+            assert_says(soon(named(&hosts[0]).start(start)).await.unwrap_err(), "join through db-");
         }
-        let builder = named(&hosts[0]).options(|it| it.cluster_name = (!is_lost).then(|| "new".to_owned()));
+        let builder = named(&hosts[0]).options(|it| it.cluster_name = Some("new".to_owned()));
         assert_eq!(soon(builder.start(Start::Bootstrap)).await.unwrap().call(&1).await, Ok(1));
+        assert!(!old[2].handle().status().stopped);
     }
 }

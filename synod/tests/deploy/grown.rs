@@ -1,16 +1,18 @@
-//! A cluster grows from a node whose list names only itself, and that node is replaced.
+//! A cluster grows from one node, and that node is replaced.
 
 use std::time::Duration;
 
-use synod::Protocol;
+use synod::internal::start_like_etcd;
+use synod::{Protocol, Start};
 use tokio::time::Instant;
 
 use super::hosts::{
-    FIRST, Host, assert_formed, assert_refused, assert_waiting, hosts_with, members, running,
+    FIRST, Host, PEERS, assert_formed, assert_refused, assert_waiting, hosts_with, members, running,
 };
+use super::meetings::named;
 use super::{PROTOCOLS, SumNode, Total, assert_says, pass, soon};
 
-/// A cluster with the sum 5 that has grown from a node whose list names only itself. Returns that list too.
+/// A cluster with the sum 5 that has grown from a node whose list names only itself, as in etcd and in release 7. Returns that list too.
 async fn grown(
     protocol: Protocol,
     count: u8,
@@ -21,11 +23,51 @@ async fn grown(
     for host in &hosts {
         let (name, begun) = (has_names.then(|| format!("{}:7000", host.name)), Instant::now());
         let builder = name.into_iter().fold(host.builder(), synod::NodeBuilder::advertise);
-        nodes.push(soon(builder.bootstrap(list)).await.unwrap());
+        nodes.push(soon(start_like_etcd(builder).bootstrap(list)).await.unwrap());
         assert!(nodes.len() > 1 || begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
     }
     nodes[0].call(&5).await.unwrap();
     (hosts, nodes, list)
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_founder_that_could_create_a_second_cluster_admits_nobody_until_its_settings_change() {
+    for (protocol, has_list) in PROTOCOLS.into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let mut hosts = hosts_with(protocol, 3);
+        let alone = async |host: &Host| match has_list {
+            true => soon(host.builder().bootstrap(FIRST)).await,
+            false => soon(named(host).start(Start::Bootstrap)).await,
+        };
+        let first = alone(&hosts[0]).await.unwrap();
+        assert_eq!(first.call(&5).await, Ok(5));
+        assert_says(
+            soon(hosts[1].bootstrap()).await.unwrap().unwrap_err(),
+            "restart it with all voters in `bootstrap`",
+        );
+        first.stop().await;
+        let nodes = running(hosts.iter().map(Host::bootstrap)).await;
+        assert_formed(&nodes).await;
+
+        hosts.iter_mut().for_each(Host::crash);
+        assert_says(alone(&hosts[0]).await.unwrap_err(), "these settings would create a second cluster");
+        hosts[0].wipe();
+        let mut starting = [hosts[0].bootstrap()];
+        assert_waiting(&mut starting).await;
+        let nodes = running(starting.into_iter().chain(hosts[1..].iter().map(Host::bootstrap))).await;
+        assert_eq!(nodes[0].call(&1).await, Ok(9));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_is_created_only_once() {
+    let hosts = hosts_with(Protocol::Raft, 2);
+    let first = soon(named(&hosts[0]).start(Start::Create)).await.unwrap();
+    let second = soon(named(&hosts[1]).start(Start::join(PEERS))).await.unwrap();
+    assert_eq!(second.call(&5).await, Ok(5));
+    first.stop().await;
+    assert_says(soon(named(&hosts[0]).start(Start::Create)).await.unwrap_err(), "`Start::Existing`");
+    assert_eq!(soon(named(&hosts[0]).start(Start::Existing)).await.unwrap().call(&1).await, Ok(6));
 }
 
 #[synod_slow::slow]

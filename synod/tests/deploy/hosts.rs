@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use synod::testing::MemoryNetwork;
-use synod::{MemoryStorage, NodeBuilder, Protocol, StartError};
+use synod::{AdminError, MemoryStorage, NodeBuilder, Protocol, Remote, StartError};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -44,6 +44,18 @@ impl Host {
 
     pub(super) fn bootstrap(&self) -> Starting {
         tokio::spawn(self.builder().bootstrap(PEERS))
+    }
+
+    /// Tells this host's waiting node that its rival is lost.
+    pub(super) async fn declare_lost(&self) -> Result<(), AdminError> {
+        let node = SocketAddr::new(self.ip, 7000).to_string();
+        Remote::connect_on(self.network.clone(), [&node]).declare_lost(&node, Duration::from_secs(20)).await
+    }
+
+    /// Lets a node start although it has no answer from its rival.
+    pub(super) async fn declared(&self, starting: Starting) -> SumNode {
+        self.declare_lost().await.unwrap();
+        running([starting]).await.remove(0)
     }
 
     pub(super) fn crash(&mut self) {

@@ -78,7 +78,7 @@ async fn a_member_that_has_advertised_an_ip_address_is_replaced_there_also_after
     let seeds = ["10.0.0.1:7000"];
     for (protocol, name) in PROTOCOLS.into_iter().flat_map(|it| [(it, None), (it, Some("db-2:7000"))]) {
         let (mut hosts, mut nodes) = (hosts_with(protocol, 3), Vec::new());
-        for (host, start) in hosts.iter().zip([Start::Bootstrap, Start::join(seeds), Start::join(seeds)]) {
+        for (host, start) in hosts.iter().zip([Start::Create, Start::join(seeds), Start::join(seeds)]) {
             nodes.push(soon(host.builder().start(start)).await.unwrap());
         }
         pass(Duration::from_secs(1)).await;

@@ -24,7 +24,7 @@ async fn old_nodes_stop_next_to_the_restored_cluster_and_keep_their_data() {
         old[0].call(&100).await.unwrap();
         hosts.iter_mut().for_each(Host::crash);
         restore(&mut hosts[..1], &directory).await;
-        let restored = running([hosts[0].bootstrap()]).await.remove(0);
+        let restored = hosts[0].declared(hosts[0].bootstrap()).await;
         for _ in 0..2 {
             for starting in [hosts[1].bootstrap(), hosts[2].bootstrap()] {
                 let why = match starting.await.unwrap() {
@@ -56,7 +56,12 @@ async fn a_restore_without_a_list_stops_a_returning_original_only_under_the_name
         }
         let name = format!("{}:7000", hosts[2].name);
         hosts[2].network.isolate();
-        let restored = soon(hosts[2].builder().advertise(name).start(Start::Existing)).await.unwrap();
+        let starting = tokio::spawn(hosts[2].builder().advertise(name).start(Start::Existing));
+        let restored = if is_on_a_member {
+            hosts[2].declared(starting).await
+        } else {
+            running([starting]).await.remove(0)
+        };
         hosts[2].network.heal();
         pass(MINUTE).await;
         assert_eq!(original[0].call(&1).await.is_ok(), !is_on_a_member);
@@ -97,13 +102,21 @@ async fn no_empty_cluster_follows_a_failed_restore_or_recovery() {
 #[tokio::test(start_paused = true)]
 async fn a_node_says_that_its_cluster_has_outgrown_its_list() {
     let hosts = hosts(2);
-    let start = async |at: usize| soon(hosts[at].builder().bootstrap(FIRST)).await.unwrap();
+    // Only etcd and earlier releases let such a cluster grow.
+    let start = async |at: usize| {
+        soon(synod::internal::start_like_etcd(hosts[at].builder()).bootstrap(FIRST)).await.unwrap()
+    };
     let first = start(0).await;
     assert!(!details(&first).await.contains("join_only"));
     let second = start(1).await;
     pass(Duration::from_secs(1)).await;
     assert_says(details(&first).await, "join_only");
     assert!(!details(&second).await.contains("join_only"));
+
+    first.stop().await;
+    let first = soon(hosts[0].builder().bootstrap(FIRST)).await.unwrap();
+    pass(Duration::from_secs(1)).await;
+    assert_says(details(&first).await, "join_only");
 
     first.stop().await;
     let first = soon(hosts[0].builder().options(|it| it.join_only = true).bootstrap(FIRST)).await.unwrap();
@@ -117,7 +130,7 @@ async fn a_restored_cluster_says_that_its_locks_wait_for_an_operator() {
     let (mut hosts, _old, directory) = backed_up(Protocol::Raft).await;
     hosts.iter_mut().for_each(Host::crash);
     restore(&mut hosts[..1], &directory).await;
-    let node = running([hosts[0].bootstrap()]).await.remove(0);
+    let node = hosts[0].declared(hosts[0].bootstrap()).await;
     assert_says(node.locks().try_lock("job").await.unwrap_err(), "resume-locks");
     assert_says(details(&node).await, "resume-locks");
     node.admin().resume_locks(Duration::ZERO).await.unwrap();
@@ -131,7 +144,10 @@ async fn a_node_that_may_only_join_waits_for_its_cluster_after_a_power_cut() {
     for list in [FIRST, PEERS] {
         let mut hosts = hosts(3);
         let named = |host: &Host| host.builder().advertise(format!("{}:7000", host.name));
-        let nodes = running(hosts.iter().map(|it| tokio::spawn(named(it).bootstrap(list)))).await;
+        let nodes = running(
+            hosts.iter().map(|it| tokio::spawn(synod::internal::start_like_etcd(named(it)).bootstrap(list))),
+        )
+        .await;
         nodes[0].call(&5).await.unwrap();
         pass(Duration::from_secs(6)).await;
         hosts.iter_mut().for_each(Host::crash);
@@ -157,8 +173,11 @@ async fn a_restored_cluster_grants_locks_after_its_longest_ttl() {
     let (mut hosts, _old, directory) = backed_up(Protocol::Paxos).await;
     hosts.iter_mut().for_each(Host::crash);
     restore(&mut hosts[..1], &directory).await;
-    let node =
-        hosts[0].builder().options(|it| it.max_lock_ttl = Some(MINUTE)).bootstrap(PEERS).await.unwrap();
+    let node = hosts[0]
+        .declared(tokio::spawn(
+            hosts[0].builder().options(|it| it.max_lock_ttl = Some(MINUTE)).bootstrap(PEERS),
+        ))
+        .await;
     pass(MINUTE * 3 / 4).await;
     assert_says(node.locks().try_lock("job").await.unwrap_err(), "may still be running");
     pass(MINUTE / 4).await;
@@ -213,7 +232,8 @@ async fn a_restore_on_a_new_host_stops_nobody_whatever_it_lists() {
         hosts.iter_mut().for_each(Host::crash);
         restore(&mut hosts[2..], &directory).await;
         (hosts[2].name, hosts[2].ip) = ("new".to_owned(), ip(9));
-        let restored = soon(hosts[2].builder().advertise("new:7000").bootstrap(list)).await.unwrap();
+        let restored =
+            hosts[2].declared(tokio::spawn(hosts[2].builder().advertise("new:7000").bootstrap(list))).await;
         let old = running([hosts[0].bootstrap(), hosts[1].bootstrap()]).await;
         pass(MINUTE / 4).await;
         old[0].check_ready().await.unwrap();
@@ -229,7 +249,8 @@ async fn a_trial_with_a_copied_list_never_stops_a_single_node() {
     original.admin().backup(directory.path().join("backup")).await.unwrap();
     original.stop().await;
     restore(&mut hosts[1..], &directory).await;
-    let _trial = soon(hosts[1].builder().advertise("db-1:7000").bootstrap(FIRST)).await.unwrap();
+    let _trial =
+        hosts[1].declared(tokio::spawn(hosts[1].builder().advertise("db-1:7000").bootstrap(FIRST))).await;
     let original = soon(hosts[0].builder().bootstrap(FIRST)).await.unwrap();
     pass(MINUTE).await;
     assert_eq!(original.call(&1).await, Ok(1));
@@ -242,7 +263,8 @@ async fn new_nodes_stay_out_of_a_cluster_with_another_name() {
         let mut hosts = hosts(3);
         let named =
             |host: &Host, name: &str| host.builder().options(|it| it.cluster_name = Some(name.to_owned()));
-        let first = soon(named(&hosts[0], running_name).bootstrap(FIRST)).await.unwrap();
+        let first =
+            soon(named(&hosts[0], running_name).advertise("db-0:7000").start(Start::Create)).await.unwrap();
         let mut strangers = [1, 2].map(|at| tokio::spawn(named(&hosts[at], "test").bootstrap(PEERS)));
         assert_waiting(&mut strangers).await;
         assert_eq!(first.members().iter().count(), 1);

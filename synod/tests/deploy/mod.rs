@@ -9,6 +9,7 @@ mod identity;
 mod joins;
 mod limits;
 #[cfg(target_os = "linux")]
+mod meetings;
 mod memory;
 mod mistakes;
 mod one_address;
@@ -16,7 +17,6 @@ mod restores;
 mod roles;
 mod rotation;
 mod status_page;
-mod takeovers;
 mod tls;
 mod wire;
 

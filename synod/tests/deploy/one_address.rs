@@ -215,7 +215,7 @@ async fn nodes_join_and_restart_with_one_name_that_leads_to_themselves_first() {
         // This node is early, so the name leads to nobody else yet.
         let early = start(&hosts[1]);
         pass(Duration::from_secs(2)).await;
-        let first = hosts[0].builder().start(Start::Bootstrap).await.unwrap();
+        let first = hosts[0].builder().start(Start::Create).await.unwrap();
         let _joined = [running([early]).await, running([start(&hosts[2])]).await];
         let before = members(&first).await;
         assert_eq!(
@@ -255,7 +255,7 @@ async fn the_founder_that_boots_first_does_not_take_the_name_that_has_replaced_i
 #[tokio::test(start_paused = true)]
 async fn a_node_joins_through_a_load_balancer_that_also_leads_to_itself() {
     let (hosts, turn) = (hosts(2), AtomicUsize::new(1));
-    let first = hosts[0].builder().start(Start::Bootstrap).await.unwrap();
+    let first = hosts[0].builder().start(Start::Create).await.unwrap();
     first.call(&5).await.unwrap();
     let balance =
         move |to| Some(if to == address(99) { address([0, 1][turn.fetch_add(1, Relaxed) % 2]) } else { to });
@@ -271,7 +271,7 @@ async fn a_node_joins_through_a_load_balancer_that_also_leads_to_itself() {
 async fn an_advertised_node_joins_through_a_load_balancer_that_at_first_leads_only_to_itself() {
     for (advertise, votes) in [("db-1:7000", true), ("10.0.0.2:7000", false)] {
         let (hosts, is_updated) = (hosts(2), Arc::new(AtomicBool::new(false)));
-        let first = hosts[0].builder().start(Start::Bootstrap).await.unwrap();
+        let first = hosts[0].builder().start(Start::Create).await.unwrap();
         first.call(&5).await.unwrap();
         let to_first = Arc::clone(&is_updated);
         let balance =
@@ -288,7 +288,7 @@ async fn an_advertised_node_joins_through_a_load_balancer_that_at_first_leads_on
 #[tokio::test(start_paused = true)]
 async fn a_node_with_a_name_joins_through_another_name_that_at_first_leads_only_to_itself() {
     let hosts = hosts(2);
-    let first = hosts[0].builder().start(Start::Bootstrap).await.unwrap();
+    let first = hosts[0].builder().start(Start::Create).await.unwrap();
     first.call(&5).await.unwrap();
     hosts[1].network.set_records("db", [hosts[1].ip]);
     let mut joining = [tokio::spawn(hosts[1].builder().advertise("db-1:7000").bootstrap(["db:7000"]))];

@@ -139,15 +139,15 @@ async fn a_restored_node_does_not_restart_after_another_one_has_started_meanwhil
     for protocol in PROTOCOLS {
         let (mut hosts, _old, directory) = backed_up(protocol).await;
         restore(&mut hosts, &directory).await;
-        running([hosts[0].bootstrap()]).await[0].stop().await;
-        let _second = running([hosts[1].bootstrap()]).await;
+        hosts[0].declared(hosts[0].bootstrap()).await.stop().await;
+        let _second = hosts[1].declared(hosts[1].bootstrap()).await;
         assert_refused(soon(hosts[0].bootstrap()).await.unwrap());
     }
 }
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
-async fn a_list_of_only_itself_starts_a_restored_node_whose_peers_are_gone_and_is_needed_once() {
+async fn a_declaration_starts_a_restored_node_whose_peers_are_gone_and_is_needed_once() {
     for protocol in PROTOCOLS {
         let (mut hosts, _old, directory) = backed_up(protocol).await;
         restore(&mut hosts[..1], &directory).await;
@@ -157,8 +157,8 @@ async fn a_list_of_only_itself_starts_a_restored_node_whose_peers_are_gone_and_i
         }
         let mut waiting = [hosts[0].bootstrap()];
         assert_waiting(&mut waiting).await;
-        waiting[0].abort();
-        hosts[0].crash();
+        let [waiting] = waiting;
+        hosts[0].declared(waiting).await.stop().await;
         for list in [FIRST, PEERS] {
             let node = soon(hosts[0].builder().bootstrap(list)).await.unwrap();
             assert_eq!(node.ask(&Total).await, Ok(5));
@@ -195,7 +195,7 @@ async fn a_restored_copy_that_was_refused_does_not_start_while_the_winner_is_dow
     for protocol in PROTOCOLS {
         let (mut hosts, _old, directory) = backed_up(protocol).await;
         restore(&mut hosts, &directory).await;
-        let _winner = running([hosts[0].bootstrap()]).await;
+        let _winner = hosts[0].declared(hosts[0].bootstrap()).await;
         assert_refused(soon(hosts[1].bootstrap()).await.unwrap());
         hosts[0].crash();
         let mut again = [hosts[1].bootstrap()];

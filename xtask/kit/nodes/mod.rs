@@ -3,6 +3,7 @@
 
 use std::fmt::Display;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use synod::testing::{Cluster, MemoryNetwork};
@@ -34,6 +35,7 @@ pub(crate) struct Hosts {
     /// Unused if the hosts have data directories.
     pub(crate) memories: [MemoryStorage; 6],
     data: Option<TempDir>,
+    is_created: AtomicBool,
     options: Box<dyn Fn(&mut NodeOptions) + Send + Sync>,
 }
 
@@ -44,7 +46,14 @@ impl Hosts {
     ) -> Self {
         let networks = std::array::from_fn(|_| network.host());
         let addresses = std::array::from_fn(|at| format!("127.0.0.1:{}", 7001 + at));
-        Self { networks, addresses, memories: Default::default(), data: None, options: Box::new(options) }
+        Self {
+            networks,
+            addresses,
+            memories: Default::default(),
+            data: None,
+            is_created: false.into(),
+            options: Box::new(options),
+        }
     }
 
     /// Each host has a real data directory, at [`Self::path`] of its number.
@@ -75,9 +84,14 @@ impl Hosts {
         soon(self.builder(at, A::default()).start(start)).await.unwrap()
     }
 
-    /// Host 0 bootstraps, and the others join it.
+    /// Host 0 creates the cluster once and then restarts, and the others join it.
     pub(crate) fn entry(&self, at: usize) -> Start {
-        if at == 0 { Start::Bootstrap } else { Start::join(&self.addresses[..1]) }
+        let has_data = || self.data.is_some() && self.path(0).join("identity").exists();
+        match at {
+            0 if self.is_created.swap(true, Ordering::Relaxed) || has_data() => Start::Existing,
+            0 => Start::Create,
+            _ => Start::join(&self.addresses[..1]),
+        }
     }
 
     /// A client on a further host, which knows the first `count` addresses.
@@ -102,14 +116,14 @@ pub(crate) async fn single<A: App>(builder: NodeBuilder<A>) -> Node<Replica<A>> 
     builder.start(Start::Bootstrap).await.unwrap()
 }
 
-/// Bootstraps node 0, and lets the others join it one by one.
+/// Creates a cluster on node 0, and lets the others join it one by one.
 pub(crate) async fn start_all<A: App>(
     count: usize,
     build: &dyn Fn(usize) -> NodeBuilder<A>,
 ) -> Vec<Node<Replica<A>>> {
     let mut nodes = Vec::new();
     for at in 0..count {
-        nodes.push(soon(build(at).start(nodes.first().map_or(Start::Bootstrap, join))).await.unwrap());
+        nodes.push(soon(build(at).start(nodes.first().map_or(Start::Create, join))).await.unwrap());
     }
     nodes
 }

@@ -107,6 +107,11 @@ impl Cluster {
         })
     }
 
+    /// Replaces the command that a restart runs.
+    pub fn set_command(&mut self, node: usize, command: Command) {
+        self.commands.insert(node, command);
+    }
+
     /// Kills a node if it is running, and starts its last command again.
     pub fn restart(&mut self, node: usize) -> Result<()> {
         self.running.remove(&node);

@@ -21,8 +21,8 @@ pub(crate) async fn damage_at_start(world: &mut World, at: usize) -> Result<()> 
         world.host(at).address = world.new_address();
     }
     for _ in 0..=world.pick(3) {
-        let starts = [Start::Bootstrap, Start::Existing, Start::Join(world.addresses())];
-        let start = starts.into_iter().nth(world.pick(3)).unwrap_or(Start::Existing);
+        let starts = [Start::Existing, Start::Join(world.addresses())];
+        let start = starts.into_iter().nth(world.pick(2)).unwrap_or(Start::Existing);
         world.start(at, start);
         world.pause(400).await;
     }

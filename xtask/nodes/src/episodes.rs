@@ -109,7 +109,7 @@ async fn play(world: &mut World, mut episode: Episode) -> Result<()> {
     if world.setup.has_names {
         bootstrap(world).await;
     } else {
-        world.start(0, Start::Bootstrap);
+        world.start(0, Start::Create);
         (1..HOSTS).for_each(|at| world.join(at));
     }
     let workload = Workload::start(world);

@@ -185,7 +185,7 @@ synod_plant::faults! {
 
     /// A restored node starts without asking whether a peer runs another cluster.
     IgnoreRivals = "ignore-rivals" breaks "two clusters are never ready"
-        edit("cluster::entry::exclude_rivals", "Rivals::of(&mut directory, own, list, seeds)", "Ok::<_, StartError>(None)");
+        edit("replica::rivalry::starting::await_facts", "Wait::load(&mut directory, own, (list, seeds), starts_unheard)", "Ok::<Option<Wait>, StartError>(None)");
 
     /// Continues with any database.
     ForeignDatabase = "foreign-database" breaks "a foreign database is never served"
@@ -203,21 +203,34 @@ synod_plant::faults! {
     NoCheckup = "no-checkup" breaks "writes go on after a permitted stop"
         edit("services::redundancy::require_health", "Depth::Checkup { committed: self.group.handle.status().commit_index.get() }", "Depth::Patient");
 
-    /// A cluster goes on although a restore has replaced its member.
+    /// A cluster goes on although it was declared lost.
     NeverYield = "never-yield" breaks "two clusters never both keep serving"
-        edit("replica::group::takeover::replaced_by", "index > self.changes.version().index.get().max(self.restored_at())", "false");
+        edit("replica::rivalry::replaces", "is_declared || has_no_quorum", "has_no_quorum");
 
-    /// A cluster stops for a restored one with another name.
-    YieldToStranger = "yield-to-stranger" breaks "a cluster in which nothing is wrong keeps serving"
-        edit("replica::group::takeover::continues", "is_named_apart(new.cluster_name.as_deref(), name)", "false");
+    /// A restored node starts at once, and the old cluster stops for it.
+    YieldWithoutFact = "yield-without-fact" breaks "no working majority stops without a declaration"
+        edit("replica::rivalry::replaces", "is_declared || has_no_quorum", "is_later")
+        edit("replica::rivalry::starting::missing_fact", "hosts.is_lost(is_gone)", "true");
 
-    /// A restored node starts next to the working cluster whose member it replaces.
-    ReplaceWorkingCluster = "replace-working-cluster" breaks "a node that starts never stops a cluster that works"
-        edit("cluster::old_cluster::obstacle", "has_worked && !running.is_empty()", "false");
+    /// A restored node with another name waits for the old cluster.
+    IgnoreName = "ignore-name" breaks "a cluster in which nothing is wrong keeps serving"
+        edit("replica::rivalry::is_named_apart", "it != other.cluster_name.as_deref().unwrap_or_default()", "false");
 
-    /// A restored node asks only the peers in its list and in its data.
-    IgnoreBeacons = "ignore-beacons" breaks "a node that starts never stops a cluster that works"
-        edit("cluster::old_cluster::obstacle", "responder.take_callers()", "Vec::<String>::new()");
+    /// A restored node takes a silent host for an empty one.
+    SilenceIsFact = "silence-is-fact" breaks "no acknowledged write is lost without a declaration"
+        edit("replica::rivalry::starting::is_gone", "false", "true");
+
+    /// A restored node goes only by the answers that it gets.
+    IgnoreBeacons = "ignore-beacons" breaks "a declaration is refused while the old cluster is heard to work"
+        edit("replica::rivalry::starting::ask_all", "inbox.beacons()", "Vec::<Beacon>::new()");
+
+    /// A declaration is accepted while the old cluster works.
+    AcceptAnyDeclaration = "accept-any-declaration" breaks "a declaration is refused while the old cluster is heard to work"
+        edit("replica::rivalry::starting::await_facts", "answer_declaration(working.as_deref())", "answer_declaration(None)");
+
+    /// A cluster grows although its founder would create another one.
+    GrowLoneFounder = "grow-lone-founder" breaks "no acknowledged write is lost to one emptied disk"
+        edit("replica::members::changes::add_learner", "!self.may_grow", "false");
 
     /// An operator's removal skips the safety check.
     UncheckedRemoval = "unchecked-removal" breaks "a removal loses no group"

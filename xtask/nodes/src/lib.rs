@@ -18,6 +18,7 @@ mod planted {
     include!(concat!(env!("OUT_DIR"), "/planted.rs"));
     pub(crate) use services::groups::catalog::Key;
 }
+mod rivalry;
 mod shared;
 mod simulation;
 mod timers;

@@ -27,6 +27,9 @@ struct Flags {
     /// Simulate databases that are their own snapshots, and power failures. With --faults: plant only their faults.
     #[arg(long, conflicts_with_all = ["groups", "timers", "mistakes"])]
     markers: bool,
+    /// Simulate an emptied, restored or recovered member beside failing links. With --faults: plant only the faults that this reveals.
+    #[arg(long, conflicts_with_all = ["groups", "timers", "mistakes", "markers"])]
+    rivalry: bool,
     /// How many threads run seeds. Default: one for each core.
     #[arg(long)]
     jobs: Option<NonZero<usize>>,
@@ -54,6 +57,7 @@ impl Flags {
             (true, _) => (Simulation::Groups, " --groups"),
             (_, true) => (Simulation::Timers, " --timers"),
             _ if self.mistakes => (Simulation::Mistakes, " --mistakes"),
+            _ if self.rivalry => (Simulation::Rivalry, " --rivalry"),
             _ if self.markers => (Simulation::Markers, " --markers"),
             _ => (Simulation::Plain, ""),
         }

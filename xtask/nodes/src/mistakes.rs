@@ -30,14 +30,7 @@ use clusters::{Decision, Decisions, MAX_SPLIT, serving};
 use script::{HOSTS, Step};
 
 /// The planted faults that this simulation finds.
-pub(crate) const REVEALED: [Fault; 6] = [
-    Fault::StopBesideSickDisk,
-    Fault::NoCheckup,
-    Fault::NeverYield,
-    Fault::YieldToStranger,
-    Fault::ReplaceWorkingCluster,
-    Fault::IgnoreBeacons,
-];
+pub(crate) const REVEALED: [Fault; 3] = [Fault::StopBesideSickDisk, Fault::NoCheckup, Fault::IgnoreName];
 
 const PROCEDURES: usize = 2;
 /// The name and the kind of the one group besides the default group.
@@ -146,6 +139,11 @@ impl Site {
             Step::Recover => {
                 let builder = self.builder(at);
                 self.ignore(builder.recover().map_ok(decided)).await;
+            }
+            Step::DeclareLost => {
+                let (remote, node) =
+                    (Remote::connect_on(self.network.host(), list()), address(at).to_string());
+                self.ignore(remote.declare_lost(&node, PATIENCE)).await;
             }
             Step::FillDisk => storage.set_full(true),
             Step::HangDisk => storage.set_sync_time(Duration::from_secs(3600)),

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::hosts::block_on;
-use crate::{Fault, Report, ServiceFault, episodes, groups, markers, mistakes, timers};
+use crate::{Fault, Report, ServiceFault, episodes, groups, markers, mistakes, rivalry, timers};
 
 /// What a run simulates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,6 +18,8 @@ pub enum Simulation {
     Timers,
     /// An operator who makes mistakes.
     Mistakes,
+    /// An emptied, restored or recovered member, beside crashes and failing links.
+    Rivalry,
     /// Databases that are their own snapshots, and power failures.
     Markers,
 }
@@ -32,6 +34,7 @@ impl Simulation {
             Self::Plain => block_on(seed, episodes::simulate),
             Self::Timers => block_on(seed, timers::simulate),
             Self::Mistakes => block_on(seed, mistakes::simulate),
+            Self::Rivalry => block_on(seed, rivalry::simulate),
             Self::Markers => block_on(seed, markers::simulate),
             Self::Groups | Self::Preference => {
                 let (gauges, preferred_hosts) =
@@ -49,6 +52,7 @@ impl Simulation {
             Some(_) => Self::Groups,
             None if fault == Fault::ForeignDatabase => Self::Timers,
             None if mistakes::REVEALED.contains(&fault) => Self::Mistakes,
+            None if rivalry::REVEALED.contains(&fault) => Self::Rivalry,
             None if matches!(fault, Fault::RecoverFromMarker | Fault::AcceptOldDatabase) => Self::Markers,
             None => Self::Plain,
         }

@@ -46,7 +46,12 @@ pub(crate) async fn serve(data: &str, address: &str, seeds: &[String]) -> Result
     tokio::spawn(time_steps(Arc::clone(&longest_step)));
     let builder = Node::builder(data, Batched::default()).listen(address);
     let builder = builder.options(|options| options.driver.fast_service = true);
-    let node = builder.start(if seeds.is_empty() { Start::Bootstrap } else { Start::join(seeds) }).await?;
+    let start = match seeds {
+        [] if std::path::Path::new(data).join("identity").exists() => Start::Existing,
+        [] => Start::Create,
+        seeds => Start::join(seeds),
+    };
+    let node = builder.start(start).await?;
     let mut cpu_before = Duration::ZERO;
     while let Some(request) = spawn_blocking(|| std::io::stdin().lines().next()).await? {
         match request?.as_str() {

@@ -151,7 +151,7 @@ pub(crate) struct Args {
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(args: Args) -> Result<()> {
-    let start = args.join.as_ref().map_or(Start::Bootstrap, |seed| Start::join([seed]));
+    let start = args.join.as_ref().map_or(Start::Create, |seed| Start::join([seed]));
     if args.without_database {
         let node = Node::builder(args.data, RowCount(0)).listen(args.address).start(start).await?;
         return workload::serve(WithoutDatabase(node.client(), node)).await;

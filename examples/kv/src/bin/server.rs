@@ -80,6 +80,7 @@ fn run(Flags { command, server }: Flags) -> anyhow::Result<()> {
     };
     let exit_with_parent = match &task {
         Task::Bootstrap(config)
+        | Task::Create(config)
         | Task::Join { config, .. }
         | Task::Run(config)
         | Task::Recover(config)

@@ -95,7 +95,7 @@ fn a_migration_takes_the_old_file_and_keeps_a_directory_with_its_node() {
 #[test]
 fn every_node_answers_a_retry_in_a_session_alike() {
     let mut cluster = Cluster::empty(3);
-    cluster.start(1, "bootstrap");
+    cluster.start(1, "create");
     (2..=3).for_each(|id| cluster.join(id));
     let client = cluster.request(1, "POST /session", "", b"").json()["client"].clone();
     let ids =

@@ -95,7 +95,10 @@ impl Nodes {
     /// Starts a stopped node with its existing files, or the first node of a cluster.
     pub(crate) fn restart(&mut self, node: usize) {
         match node {
-            0 => self.run(node, Task::Bootstrap(self.config(node))),
+            0 if self.config(node).data.join("identity").exists() => {
+                self.run(node, Task::Run(self.config(node)))
+            }
+            0 => self.run(node, Task::Create(self.config(node))),
             _ => self.join(node),
         }
     }

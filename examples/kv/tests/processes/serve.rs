@@ -261,7 +261,7 @@ fn a_node_from_flags_answers_probes_while_it_joins_and_holds_other_requests() {
     let mut early = TcpStream::connect(("127.0.0.1", http)).unwrap();
     early.write_all(b"GET /status HTTP/1.0\r\n\r\n").unwrap();
     assert_eq!(site.curl(&format!("http://127.0.0.1:{http}/readyz")).0, 503);
-    site.spawn(&format!("bootstrap --data a --address 127.0.0.1:{seed} --http 127.0.0.1:{seed_http}"), &[]);
+    site.spawn(&format!("create --data a --address 127.0.0.1:{seed} --http 127.0.0.1:{seed_http}"), &[]);
     let response = std::io::read_to_string(early).unwrap();
     assert!(response.starts_with("HTTP/1.0 200"), "{response}");
 }

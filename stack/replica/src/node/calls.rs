@@ -112,6 +112,7 @@ impl Node {
         loop {
             let error = match self.end.get() {
                 Some(ended) => ended.clone(),
+                None if let Err(contested) = self.require_uncontested() => contested,
                 None => match attempt(left()).await {
                     Ok(reply) => return Ok(reply),
                     Err(error) => self.explain(error),

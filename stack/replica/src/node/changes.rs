@@ -20,6 +20,9 @@ use crate::internal::view::{Plan, View};
 use crate::internal::voters::check_change;
 use crate::status::Member;
 
+const LONE_FOUNDER: &str = "the only member would create a second cluster after losing its stores, so it adds no other; \
+                            first restart it with `Start::Join`";
+
 impl Node {
     /// The futures of rare calls are boxed, because that of each write would be as large.
     pub(super) async fn perform(
@@ -113,6 +116,9 @@ impl Node {
             self.driver()?.catch_up(timeout).await?;
         }
         let Plan { based_on, members, .. } = self.plan(&Goal::default())?;
+        if self.options.is_lone_founder() && members.ids().len() == 1 && address != self.options.address {
+            return Err(CallError::Refused(LONE_FOUNDER.to_owned()));
+        }
         let (found, own, mut contacts) = (presence.identity, self.identity(), self.contacts());
         let contact = Contact { store: found.store, address: address.to_owned() };
         let former = contacts.iter().find(|(_, it)| it.address == address && it.store != found.store);

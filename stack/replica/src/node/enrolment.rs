@@ -16,8 +16,12 @@ use super::stamp::{Cluster, Identity};
 
 impl Node {
     /// Creates the cluster if all founders are waiting, and this is the first. Otherwise says what is missing.
-    pub(super) async fn bootstrap(self: &Arc<Self>) -> Result<(), String> {
+    pub(super) async fn bootstrap(self: &Arc<Self>, has_listened: bool) -> Result<(), String> {
         let (founders, store) = (self.options.founders(), self.identity().store);
+        // A lone founder has nobody to ask, so it goes by the calls of a cluster in which it may have been a member.
+        if founders.len() == 1 && (!has_listened || self.state().mistaken_for.is_some()) {
+            return Err("this node listens for a cluster that has a member at its address".to_owned());
+        }
         let mut contacts = Contacts::new();
         for (id, address) in (1..).map(NodeId::new).zip(&founders) {
             let store =

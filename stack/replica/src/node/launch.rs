@@ -88,6 +88,7 @@ where
         proposals: Default::default(),
         stops: Default::default(),
         drains: Default::default(),
+        was_contested: false.into(),
         end: OnceLock::new(),
     }));
     if identity.is_member() {

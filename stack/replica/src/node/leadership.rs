@@ -18,7 +18,11 @@ impl Node {
             });
             let token = token.await?;
             // A sole voter may lead before its launch has ended.
-            match async { self.driver()?.catch_up(self.options.timeout).await }.await {
+            match async {
+                self.require_uncontested().and(self.driver())?.catch_up(self.options.timeout).await
+            }
+            .await
+            {
                 Ok(()) if self.token() == Some(token) => return Ok(token),
                 Ok(()) => {}
                 Err(error) => {

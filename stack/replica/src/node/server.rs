@@ -1,6 +1,7 @@
 //! Answers the requests that the user's server passes in.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use synod_transport::ids::{NodeId, Term};
@@ -13,6 +14,7 @@ use super::queue::Queue;
 use super::shared::Node;
 use super::stamp::Identity;
 use crate::error::CallError;
+use crate::options::Start;
 
 impl Node {
     pub(crate) async fn receive(self: &Arc<Self>, request: Bytes) -> Bytes {
@@ -31,7 +33,8 @@ impl Node {
         match Request::decode(request).map_err(unreadable)? {
             Request::Probe => {}
             Request::Invite(invitation) => self.accept(invitation).await,
-            Request::Frames { to, .. } | Request::Call { to, .. } if to != own => self.note_mistake(to),
+            Request::Frames { from, to, .. } if to != own => self.note_mistake(to, from.leads),
+            Request::Call { to, .. } if to != own => self.note_mistake(to, false),
             Request::Frames { from, class, sequence, frames, .. } => {
                 sender = Some(from.identity.id);
                 if let Some(queue) = self.take_frames(from, class, sequence, frames)? {
@@ -63,9 +66,18 @@ impl Node {
         }))
     }
 
-    /// A stranger stops nobody, because this node may only have got the address of a dead member.
-    fn note_mistake(&self, wanted: Identity) {
+    /// A stranger stops nobody, because this node may only have got the address of a dead member. But a node that has
+    /// started alone may be a second cluster, so it serves no call while that leader keeps calling.
+    fn note_mistake(&self, wanted: Identity, is_from_leader: bool) {
         let mut state = self.state();
+        let has_started_alone =
+            self.options.founders().len() == 1 || matches!(self.options.start, Start::Recover(_));
+        let is_sole_member = state.view.as_ref().is_some_and(|it| it.members.1.ids().len() == 1);
+        if is_from_leader && has_started_alone && is_sole_member && wanted.cluster != state.identity.cluster {
+            let until = self.runtime.now().saturating_add(self.options.consensus.election_timeout);
+            state.contested_until = until;
+            self.was_contested.store(true, Relaxed);
+        }
         if wanted.store != state.identity.store && state.mistaken_for.replace(wanted).is_none() {
             drop(state);
             tracing::warn!(

@@ -43,8 +43,14 @@ impl Options {
     pub(super) fn founders(&self) -> BTreeSet<&String> {
         match &self.start {
             Start::Bootstrap(founders) => founders.iter().collect(),
+            Start::Create => [&self.address].into(),
             _ => BTreeSet::new(),
         }
+    }
+
+    /// Whether these options create a cluster whenever the stores are empty.
+    pub(super) fn is_lone_founder(&self) -> bool {
+        matches!(&self.start, Start::Bootstrap(founders) if founders.iter().eq([&self.address]))
     }
 
     pub(super) fn founders_hash(&self) -> u64 {

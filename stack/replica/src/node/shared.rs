@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Waker;
 use std::time::Duration;
@@ -23,6 +23,9 @@ use crate::fencing::FencingToken;
 use crate::internal::view::View;
 use crate::options::Options;
 use crate::status::Status;
+
+const CONTESTED: &str = "a working cluster has a member at this address, so this node would be a second one; stop that \
+                         cluster, or add this node to it with empty stores and `Start::Join`";
 
 /// Owns the stores, and starts the driver on them. It blocks.
 pub(super) type Launch = Box<dyn FnOnce(&Arc<Node>, Option<Invitation>) -> Result<(), OpenError> + Send>;
@@ -49,6 +52,8 @@ pub(crate) struct Node {
     /// The calls of `stop`, and those among them that only wait for the writes in flight.
     pub(super) stops: InProgress,
     pub(super) drains: InProgress,
+    /// Whether `contested_until` was ever set. That spares each call a lock.
+    pub(super) was_contested: AtomicBool,
     /// Why the node has ended.
     pub(super) end: OnceLock<CallError>,
 }
@@ -74,6 +79,8 @@ pub(super) struct State {
     pub(super) obstacle: Option<String>,
     /// The member of another cluster, or with other stores, that a peer last looked for at this address.
     pub(super) mistaken_for: Option<Identity>,
+    /// Until then, this sole member serves no call, because the leader of another cluster has called it as its member.
+    pub(super) contested_until: Duration,
     /// Whether the driver or the protocol has asked for a handover since the last tick.
     pub(super) wants_successor: bool,
     pub(super) is_candidate: bool,
@@ -121,7 +128,7 @@ impl State {
 
 impl Node {
     pub(crate) fn status(&self) -> Status {
-        let (report, state) = (self.report(), self.state());
+        let (report, state) = (self.require_uncontested().and(self.report()), self.state());
         let member = Some(state.identity).filter(Identity::is_member);
         let leader = state.leader().filter(|_| report.is_ok());
         let is_alone = state.view.as_ref().is_some_and(|it| it.members.1.ids().len() == 1);
@@ -202,6 +209,13 @@ impl Node {
 
     pub(super) fn driver(&self) -> Result<&dyn Driver, CallError> {
         self.driver.get().map(Arc::as_ref).ok_or_else(|| self.leaderless())
+    }
+
+    pub(super) fn require_uncontested(&self) -> Result<(), CallError> {
+        match self.was_contested.load(Relaxed) && self.runtime.now() < self.state().contested_until {
+            true => Err(CallError::Unavailable(CONTESTED.to_owned())),
+            false => Ok(()),
+        }
     }
 
     pub(crate) fn leaderless(&self) -> CallError {

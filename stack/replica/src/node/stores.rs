@@ -58,6 +58,9 @@ impl<T: SnapshotStore, V: Service> Stores<T, V> {
             }
             _ if is_plain => return invalid("the log has no identity; take it over with `Start::Adopt`"),
             Start::Recover(lost) => stores.begin_recovery(*lost, rng)?,
+            Start::Create if own.is_member() => {
+                return invalid("the stores already belong to a member; restart it with `Start::Join`");
+            }
             _ if own.is_member() => {}
             _ => return stores.prepare_new(options, is_stamped, rng).map(|()| stores),
         }
@@ -105,6 +108,7 @@ impl<T: SnapshotStore, V: Service> Stores<T, V> {
                 options.check_list(founders)?;
                 Ok(self.log.begin(Vec::new())?)
             }
+            Start::Create => Ok(self.log.begin(Vec::new())?),
             Start::Adopt(_) => invalid("the stores are empty; a node without data needs `Start::Join`"),
             _ => Ok(()),
         }

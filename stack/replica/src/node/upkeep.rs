@@ -17,13 +17,14 @@ const DRAIN_TIMEOUTS: u32 = 3;
 impl Node {
     /// Runs until the node ends, and then releases its stores.
     pub(super) async fn keep_up(self: Arc<Self>, probe: Option<Arc<FileProbe>>) {
+        let listens_until = self.runtime.now().saturating_add(self.options.consensus.election_timeout);
         for ticks in 0_u64.. {
             if let Some(probe) = probe.clone().filter(|_| ticks % TICKS_PER_PROBE == 0) {
                 // A store can go on writing to a deleted file, and so acknowledge what a restart loses.
                 self.run_blocking(move |_| probe()).await;
             }
             match self.report() {
-                Ok(report) if ticks % 2 == 0 => self.tick(&report).await,
+                Ok(report) if ticks % 2 == 0 => self.tick(&report, self.runtime.now() >= listens_until).await,
                 Ok(_) => {}
                 Err(ended) => return self.release(ended).await,
             }
@@ -61,14 +62,14 @@ impl Node {
         }
     }
 
-    async fn tick(self: &Arc<Self>, report: &Report) {
+    async fn tick(self: &Arc<Self>, report: &Report, has_listened: bool) {
         let (own, leader, wants_successor) = {
             let mut state = self.state();
             state.unfetched.retain(|_, it| it.until > self.runtime.now());
             (state.identity, state.leader(), std::mem::take(&mut state.wants_successor))
         };
         let outcome = match leader {
-            _ if !own.is_member() => return self.wait_for_founders().await,
+            _ if !own.is_member() => return self.wait_for_founders(has_listened).await,
             // That invites the other founders, and lets a node that was removed or has moved find out why nobody calls.
             None => return self.greet_all(),
             Some(leader) if leader != own.id => return,
@@ -82,11 +83,11 @@ impl Node {
         }
     }
 
-    async fn wait_for_founders(self: &Arc<Self>) {
+    async fn wait_for_founders(self: &Arc<Self>, has_listened: bool) {
         if self.options.founders().is_empty() {
             return;
         }
-        let Err(why) = self.bootstrap().await else { return };
+        let Err(why) = self.bootstrap(has_listened).await else { return };
         let obstacle = format!("the cluster can't be bootstrapped yet: {why}");
         if self.state().obstacle.replace(obstacle.clone()).as_ref() != Some(&obstacle) {
             tracing::info!("{obstacle}");

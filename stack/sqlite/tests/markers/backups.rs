@@ -19,7 +19,7 @@ in_each_case!(
 /// Node 0 has the first state of a new cluster. It restarts before and after its first marker, and others join.
 async fn continues_with(site: &mut Site, digest: &str) {
     for _ in 0..2 {
-        site.start(0).await;
+        site.start_alone().await;
         assert_eq!(site.digest().await, digest);
         site.purge().await;
         site.stop(0).await;
@@ -72,7 +72,7 @@ async fn a_recovery_without_the_database_serves_no_empty_state(case: Case) {
     let recovered = site.builder(0).recover().await;
     if let Some(name) = case.group {
         recovered.unwrap();
-        site.start(0).await;
+        site.start_alone().await;
         let groups = site.node(0).groups().with_timeout(PATIENCE);
         until(async || groups.get(name).await.unwrap().replicas.is_empty()).await;
         groups.restore(name, &backup, |_, _| ()).await.unwrap();

@@ -85,8 +85,35 @@ impl Site {
         self.hosts.builder_in(self.data(at).into(), at, new()).group_kind("sql", new).options(self.options)
     }
 
+    /// Another process may have created the cluster.
+    fn entry(&self, at: usize) -> Start {
+        match at {
+            0 if ["identity/peers.state", "snapshot"].iter().any(|it| self.data(0).join(it).exists()) => {
+                Start::Existing
+            }
+            _ => self.hosts.entry(at),
+        }
+    }
+
+    /// Starts node 0, and declares its old cluster lost if it waits for that.
+    pub(super) async fn start_alone(&mut self) {
+        let (remote, address) = (self.hosts.remote(1), self.hosts.addresses[0].clone());
+        let declare = async {
+            let answer = remote.declare_lost(&address, PATIENCE).await;
+            assert!(
+                answer.as_ref().err().is_none_or(|it| it.to_string().contains("is running")),
+                "{answer:?}"
+            );
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = self.start(0) => {}
+            () = declare => {}
+        }
+    }
+
     pub(super) async fn try_start(&mut self, at: usize) -> Result<(), StartError> {
-        let entry = self.hosts.entry(at);
+        let entry = self.entry(at);
         self.nodes[at] = Some(soon(self.builder(at).start(entry)).await?);
         Ok(())
     }
@@ -97,7 +124,7 @@ impl Site {
 
     /// Starts nodes at the same time, as after an outage.
     pub(super) async fn start_together(&mut self, all: &[usize]) {
-        let start = |at: &usize| (*at, tokio::spawn(self.builder(*at).start(self.hosts.entry(*at))));
+        let start = |at: &usize| (*at, tokio::spawn(self.builder(*at).start(self.entry(*at))));
         for (at, starting) in Vec::from_iter(all.iter().map(start)) {
             self.nodes[at] = Some(soon(starting).await.unwrap().unwrap());
         }

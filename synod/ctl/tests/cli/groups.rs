@@ -197,7 +197,7 @@ async fn all_groups_are_restored_and_spread_to_new_nodes() {
     groups.delete("deleted").await.unwrap();
     old[0].call(&40).await.unwrap();
     assert!(shell.ok("backup monday").await.ends_with("of 4 groups\n"));
-    assert_eq!(["none", "monday"].map(|name| fs::read(shell.path(name)).unwrap()[8]), [1, 2]);
+    assert_eq!(["none", "monday"].map(|name| fs::read(shell.path(name)).unwrap()[8]), [3, 3]);
     assert_eq!(shell.json("inspect monday").await["groups"], 4);
     let (_, lost_index) = grow(&groups, "paxos", 10).await;
     futures_util::future::join_all(old.iter().map(SumNode::stop)).await;
@@ -312,7 +312,10 @@ async fn damage_is_found_and_an_interrupted_restore_is_replaced() {
             assert!(inspect(&changed, |_, _| ()).is_err(), "at {at}");
         }
     }
-    fs::write(&changed, [&bytes[..bytes.len() - 1], &[!bytes[bytes.len() - 1]]].concat()).unwrap();
+    // The first group's state follows the default state, the number of groups and its own header.
+    let mut damaged = bytes.clone();
+    damaged[68 + usize::try_from(info.state_bytes).unwrap() + 8 + 40] ^= 0xff;
+    fs::write(&changed, damaged).unwrap();
     shell.fails("restore changed new", "the checksum of group").await;
     assert!(matches!(
         host(shell.path("new")).start(Start::Bootstrap).await,

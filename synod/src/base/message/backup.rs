@@ -12,7 +12,7 @@ pub(crate) enum BackupRequest {
     /// Release the frozen state.
     Cancel { id: u64 },
     /// Freeze the state after a linearizable read. Returns an id and an [`Origin`]. `measure` asks for an exact [`Chunk::total`] even if that takes
-    /// another pass over the state. If the state's catalog has groups with replicas, their ids follow the [`Origin`].
+    /// another pass over the state. The [`Origin`] is followed by the ids of the groups that have replicas, and by the cluster's hosts.
     BeginWithGroups { measure: bool },
 }
 

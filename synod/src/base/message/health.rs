@@ -32,7 +32,7 @@ pub(crate) enum Cause {
     )]
     Certificate,
     #[error(
-        "`bootstrap` lists no other node, so a start without data could create a second cluster; set `join_only`, or list all voters"
+        "a start without data could create a second cluster; list all voters in `bootstrap`, or set `join_only`, or use `Start::Existing`"
     )]
     MayCreateCluster,
     #[error("grants of locks are suspended since a restore; run `synodctl resume-locks`")]

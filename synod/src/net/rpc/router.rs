@@ -85,6 +85,11 @@ impl Router {
         lock(&self.known).cluster
     }
 
+    /// False until the seeds that answer have turned out to belong to one cluster.
+    pub(crate) fn has_met(&self) -> bool {
+        self.has_met.load(Ordering::Relaxed)
+    }
+
     /// Starts over if a seed has turned out to belong to another cluster than the one that has answered first. Returns whether it did.
     pub(crate) fn forget_outdated_cluster(&self) -> bool {
         let is_outdated = lock(&self.known).conflict.is_some();

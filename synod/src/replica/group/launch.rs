@@ -19,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::DefaultReplica;
 use super::lifecycle::Lifecycle;
-use super::takeover::Rivalry;
 use crate::address::{includes, is_same_family, resolve_all};
 use crate::base::environment::Environment;
 use crate::base::error::StartError;
@@ -47,11 +46,12 @@ use crate::replica::members::preference;
 use crate::replica::members::priorities::Priorities;
 use crate::replica::members::probe;
 use crate::replica::metrics;
+use crate::replica::rivalry::running;
+use crate::replica::rivalry::state::Rivalry;
 use crate::replica::safeguards::beacon;
 use crate::replica::safeguards::checkpoint;
 use crate::replica::safeguards::introduction;
 use crate::replica::safeguards::peers;
-use crate::replica::safeguards::rivalry;
 use crate::replica::upkeep::DiskUpkeep;
 use crate::replica::upkeep::compaction::LocalReplica;
 use crate::replica::upkeep::shrinking::{LogFiles, Shrinker};
@@ -83,6 +83,12 @@ pub(crate) struct BoundNode {
     pub(crate) last_address: Option<SocketAddr>,
     /// The list of peers for `bootstrap`. Empty if there is none.
     pub(crate) list: Vec<String>,
+    /// Whether the node's settings would create a cluster if it were empty.
+    pub(crate) is_lone_founder: bool,
+    /// Whether it was started with [`Start::Create`](crate::Start::Create).
+    pub(crate) is_creator: bool,
+    /// See [`start_like_etcd`](crate::internal::start_like_etcd).
+    pub(crate) starts_like_etcd: bool,
     /// Set if the node is new, but its database already has data.
     pub(crate) origin: Option<Origin>,
     pub(crate) join_check: Option<JoinCheck>,
@@ -178,6 +184,9 @@ impl BoundNode {
             listen: None,
             last_address: None,
             list: Vec::new(),
+            is_lone_founder: false,
+            is_creator: false,
+            starts_like_etcd: false,
             origin: None,
             join_check: None,
             endpoint,
@@ -213,17 +222,10 @@ impl BoundNode {
         self.engine.tag.check(identity.cluster)?;
         let (store, incarnation) = (directory.record.store(), directory.record.identity.incarnation);
         let (path, resolved) = (self.options.trace.clone(), self.name.as_ref().map(|_| self.address));
-        let (name, host, list) = (self.options.cluster_name.take(), self.host(), self.list.clone());
+        let (name, founding) = (self.options.cluster_name.take(), (self.is_lone_founder, self.is_creator));
         let network = Arc::clone(&self.endpoint.ports().network);
         let open = move || -> Result<_, StartError> {
-            let rivalry = Rivalry {
-                network,
-                restoration: watch::Sender::new(rivalry::restoration(&mut directory, host, &list)?),
-                self_listed: watch::Sender::new(directory.record.self_listed()?),
-                undone: directory.record.superseded()?,
-                encounters: watch::Sender::default(),
-                accepted: watch::Sender::default(),
-            };
+            let rivalry = Rivalry::load(&mut directory, network, founding, name.clone())?;
             let mut parts = directory.into_parts()?;
             parts.record.set_address(resolved)?;
             let trace = path.map(|path| {
@@ -354,6 +356,7 @@ impl BoundNode {
             priorities: self.priorities(identity),
             clock: common.clock,
             sources: common.sources,
+            may_grow: !self.is_lone_founder || self.starts_like_etcd,
             guard: OnceLock::new(),
         }
     }
@@ -412,11 +415,7 @@ impl BoundNode {
         });
         let group = Arc::new(group);
         spawn_observers(&lifecycle, &group, &record);
-        lifecycle.spawn(beacon::send(
-            Arc::clone(&group),
-            Arc::clone(&endpoint.ports().network),
-            options.join_only,
-        ));
+        lifecycle.spawn(beacon::send(Arc::clone(&group), Arc::clone(&endpoint.ports().network)));
         let upkeep =
             DiskUpkeep::new(Arc::clone(&group), monitor, options.disk, environment.clone(), &lifecycle);
         let started = StartedReplica {
@@ -433,11 +432,7 @@ impl BoundNode {
         };
         started.upkeep.spawn(&started.lifecycle, record.clone());
         started.follow_preference();
-        started.lifecycle.spawn(rivalry::run(
-            Arc::clone(&started.group),
-            started.router(Vec::new()),
-            record.clone(),
-        ));
+        started.lifecycle.spawn(running::watch(Arc::clone(&started.group), record.clone()));
         let (driver, checkpoint) = (tokio::spawn(driver), tokio::spawn(checkpoint));
         let supervise: BoxFuture<'static, ()> = Box::pin(async move {
             for task in [driver, checkpoint] {

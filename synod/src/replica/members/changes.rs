@@ -68,6 +68,8 @@ pub(crate) struct Changes {
     pub(crate) priorities: Priorities,
     pub(crate) clock: Arc<Clock>,
     pub(crate) sources: Arc<Sources>,
+    /// False for a [lone founder](crate::replica::rivalry).
+    pub(crate) may_grow: bool,
     /// Unset for a bare `Service`, which has no other groups.
     pub(crate) guard: OnceLock<Weak<dyn Guard>>,
 }
@@ -166,6 +168,9 @@ impl Changes {
             let members = self.members();
             if let Some((id, _)) = members.iter().find(|(_, member)| member.store == store) {
                 return self.relocate(id, store, address).await.map(|()| id);
+            }
+            if !self.may_grow && members.ids().ids() == [self.id] {
+                return Err(OperationError::LoneFounder);
             }
             self.change(Change::AddLearner { id: members.next_id(), store, address }).await?;
         }

@@ -44,7 +44,7 @@ pub(crate) async fn round(group: &DefaultReplica, router: &Router) {
         let response = router.request_to(target, request.clone()).await;
         group.versions.learn(&group.changes, &response);
         let Response::Description(peer) = response else { return None };
-        group.remember(&peer);
+        group.rivalry.learn(&peer);
         let members = group.members();
         if let Some((id, _)) =
             members.iter().find(|(_, it)| it.store.0 == peer.store && it.store != group.store)

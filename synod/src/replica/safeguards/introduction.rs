@@ -24,7 +24,7 @@ pub(in crate::replica) async fn introduce(
         lineage.introduce(peers, address, members.get(group.identity.id).map(|it| it.address)).await
     {
         // A restored founder that has never run has promised nothing, and may start once its peers are restored too.
-        let is_restored = group.restored_at() > 0 && verdict == Superseded::Outdated;
+        let is_restored = group.rivalry.restored_at() > 0 && verdict == Superseded::Outdated;
         let refuse = move |record: &mut NodeRecord| match is_restored && StoredPeers::load(record)?.is_none()
         {
             true => Ok(StartError::Refused(RESTORED_AGAIN.to_owned())),

@@ -42,23 +42,21 @@ impl StoredPeers {
     }
 }
 
-/// Stores the peers, their names and lists, and the cluster's restoration whenever they change.
+/// Stores the peers, their names, and the cluster's origin whenever they change.
 pub(crate) async fn store(group: Arc<DefaultReplica>, record: SharedRecord) {
     let (mut host_names, identity, store) = (group.changes.names.host_names(), group.identity, group.store.0);
-    let mut restorations = group.rivalry.restoration.subscribe();
-    let mut lists = group.rivalry.self_listed.subscribe();
+    let mut origins = group.rivalry.origin.subscribe();
     loop {
-        let restoration = restorations.borrow_and_update().clone();
+        let origin = origins.borrow_and_update().clone();
         let names = host_names.borrow_and_update().clone();
         let (version, members) = (group.changes.version(), group.members());
         let others: Vec<_> = group.others().iter().map(ToString::to_string).collect();
         let is_only_voter = members.iter().all(|(id, _)| members.votes(id) == (id == identity.id))
             && members.votes(identity.id);
-        let mut self_listed = lists.borrow_and_update().clone();
-        self_listed.retain(|store| members.iter().any(|(_, it)| it.store.0 == *store));
+        let (has_peers, is_lone_founder) = (!others.is_empty(), group.rivalry.is_lone_founder);
         let stored = record.with(move |record| {
             // This comes first, because the peers' record ends a restored node's first start.
-            record.set_restoration(restoration.as_ref())?;
+            origin.save(record, has_peers, is_lone_founder)?;
             record.set_names(names)?;
             let mut peers = StoredPeers::load(record)?.unwrap_or_default();
             peers.ids.retain(|id| *id != identity.id.get());
@@ -67,8 +65,7 @@ pub(crate) async fn store(group: Arc<DefaultReplica>, record: SharedRecord) {
             if is_only_voter || !others.is_empty() {
                 peers.others = others;
             }
-            StoredPeers { cluster: identity.cluster.0, store, is_only_voter, ..peers }.save(record)?;
-            record.set_self_listed(&self_listed)
+            StoredPeers { cluster: identity.cluster.0, store, is_only_voter, ..peers }.save(record)
         });
         if let Err(error) = stored.await {
             tracing::warn!(%error, "cannot store the addresses of the members");
@@ -79,8 +76,7 @@ pub(crate) async fn store(group: Arc<DefaultReplica>, record: SharedRecord) {
             biased;
             changed = group.changes.changed(version) => if changed.is_none() { return },
             _ = host_names.changed() => {}
-            _ = restorations.changed() => {}
-            _ = lists.changed() => {}
+            _ = origins.changed() => {}
         }
     }
 }

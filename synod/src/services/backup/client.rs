@@ -58,10 +58,10 @@ impl Admin {
         let (environment, mut failures) = (Environment::default(), Failures::default());
         let (random, path) = (environment.random().map_err(BackupError::io(path))?, path.to_owned());
         let file = Arc::new(environment.blocking(move || Unfinished::create(&path, random)).await?);
-        let (state, ids) = loop {
+        let (state, ids, hosts) = loop {
             let mut transfer = Transfer::begin(Arc::clone(&self.cluster), measure, self.timeout).await?;
             match transfer.receive(&file, 0, &mut progress).await {
-                Ok(state) => break (state, std::mem::take(&mut transfer.groups)),
+                Ok(state) => break (state, std::mem::take(&mut transfer.groups), transfer.hosts.take()),
                 Err(error) => failures.tolerate(error)?,
             }
         };
@@ -69,6 +69,6 @@ impl Admin {
         if !ids.is_empty() {
             end = groups::save(self, ids, (&file, end), &mut progress).await?;
         }
-        environment.blocking(move || file.finish(&state, end)).await
+        environment.blocking(move || file.finish(&state, end, hosts.as_ref())).await
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   0  8  magic "synodbak"
-//!   8  4  format version: 1, or 2 if groups follow the state
+//!   8  4  format version: 3 if the cluster's hosts are known, or else 2 if there are groups, or else 1
 //!  12  4  CRC-32C of bytes 16..68
 //!  16 16  the cluster, whose id also names its protocol. It has nothing else if no cluster has run with the state
 //!  32 16  the leader's term, and the index of the last command
@@ -12,7 +12,7 @@
 //!  68     the state, as in a snapshot: sessions, locks, registers and the application
 //! ```
 //!
-//! In version 2, the state is followed by the number of groups in 8 bytes, and by each of them in any order:
+//! From version 2, the state is followed by the number of groups in 8 bytes, and by each of them in any order:
 //!
 //! ```text
 //!   0  4  CRC-32C of bytes 4..40
@@ -22,6 +22,8 @@
 //!  36  4  CRC-32C of its state
 //!  40     its state
 //! ```
+//!
+//! Version 3 ends with the cluster's [`Hosts`]: their length and their CRC-32C in 4 bytes each, and then the value in postcard.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -37,6 +39,7 @@ use synod_transport::wire::{Reader, WireError, Writer};
 
 use super::error::BackupError;
 use crate::base::message::backup::Origin;
+use crate::base::message::rivalry::Hosts;
 use crate::base::os;
 use crate::services::builtin::read_catalog;
 use crate::services::groups::catalog::{Definition, Key};
@@ -44,6 +47,8 @@ use crate::services::groups::catalog::{Definition, Key};
 const MAGIC: [u8; 8] = *b"synodbak";
 const VERSION: u32 = 1;
 const WITH_GROUPS: u32 = 2;
+const WITH_HOSTS: u32 = 3;
+const MAX_HOSTS_BYTES: usize = 64 << 10;
 const HEAD_BYTES: u64 = 68;
 const COUNT_BYTES: u64 = 8;
 const GROUP_HEAD_BYTES: usize = 40;
@@ -83,6 +88,7 @@ pub(crate) struct BackupFile {
     /// The states of the other groups, by group id.
     pub(crate) groups: BTreeMap<u64, Section>,
     pub(crate) info: BackupInfo,
+    pub(super) hosts: Option<Hosts>,
 }
 
 /// One state in a backup.
@@ -122,9 +128,17 @@ impl BackupFile {
         }
         let state =
             Section { group: None, last: info.last, offset: HEAD_BYTES, len: info.state_bytes, checksum };
-        let mut backup = Self { path: path.to_owned(), file, state, groups: BTreeMap::new(), info };
-        if version == WITH_GROUPS {
-            backup.find_groups(len)?;
+        let mut backup =
+            Self { path: path.to_owned(), file, state, groups: BTreeMap::new(), info, hosts: None };
+        if version == VERSION {
+            return Ok(backup);
+        }
+        let mut end = backup.find_groups(len)?;
+        if version == WITH_HOSTS {
+            end = backup.find_hosts(end, len)?;
+        }
+        if end < len || version == WITH_GROUPS && backup.groups.is_empty() {
+            return Err(backup.damaged(&format!("it is too long for {} groups", backup.groups.len())));
         }
         Ok(backup)
     }
@@ -194,8 +208,8 @@ impl BackupFile {
         Ok(self.file.take(section.len))
     }
 
-    /// Reads the headers of the groups, in a file of this length.
-    fn find_groups(&mut self, len: u64) -> Result<(), BackupError> {
+    /// Reads the headers of the groups, in a file of this length. Returns where the groups end.
+    fn find_groups(&mut self, len: u64) -> Result<u64, BackupError> {
         let start = HEAD_BYTES + self.state.len;
         let (count, mut next) = (u64::from_le_bytes(self.bytes_at(start)?), start + COUNT_BYTES);
         for _ in 0..count {
@@ -211,17 +225,28 @@ impl BackupFile {
             self.info.group_bytes += section.len;
             self.groups.insert(id, section);
         }
-        if next < len || count == 0 {
-            return Err(self.damaged(&format!("it is too long for {count} groups")));
+        Ok(next)
+    }
+
+    /// Reads the hosts at this offset, in a file of this length. Returns where they end.
+    fn find_hosts(&mut self, offset: u64, len: u64) -> Result<u64, BackupError> {
+        let (size, checksum) = (self.bytes_at(offset)?, self.bytes_at(offset + 4)?);
+        let (size, checksum) = (u32::from_le_bytes(size).into(), u32::from_le_bytes(checksum));
+        let section = Section { group: None, last: Position::ZERO, offset: offset + 8, len: size, checksum };
+        if section.offset + size > len {
+            return Err(self.damaged("it is truncated within its list of members"));
         }
-        Ok(())
+        let bytes = self.chunk(&section, 0, MAX_HOSTS_BYTES)?;
+        let hosts = Hosts::decode(&bytes).filter(|_| crc32c(0, &bytes) == checksum);
+        self.hosts = Some(hosts.ok_or_else(|| self.damaged("its list of members is wrong"))?);
+        Ok(section.offset + size)
     }
 
     fn bytes_at<const N: usize>(&self, offset: u64) -> Result<[u8; N], BackupError> {
         let mut bytes = [0; N];
         match os::read_exact_at(&self.file, &mut bytes, offset) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-                Err(self.damaged("it is truncated before its last group"))
+                Err(self.damaged("it is truncated after the default group's state"))
             }
             read => read.map(|()| bytes).map_err(BackupError::io(&self.path)),
         }
@@ -305,14 +330,24 @@ impl Unfinished {
     }
 
     /// Adds the header, syncs, reads everything back, and gives the file its name.
-    pub(super) fn finish(&self, default: &Saved, end: End) -> Result<BackupInfo, BackupError> {
-        let failed = BackupError::io(&self.path);
-        let (version, len) = match end.groups {
-            0 => (VERSION, default.len),
-            count => {
-                self.write(default.len, &count.to_le_bytes()).map(|()| (WITH_GROUPS, end.next_group()))?
-            }
-        };
+    pub(super) fn finish(
+        &self,
+        default: &Saved,
+        end: End,
+        hosts: Option<&Hosts>,
+    ) -> Result<BackupInfo, BackupError> {
+        let (failed, mut version, mut len) = (BackupError::io(&self.path), VERSION, default.len);
+        if end.groups > 0 || hosts.is_some() {
+            self.write(default.len, &end.groups.to_le_bytes())?;
+            (version, len) = (WITH_GROUPS, end.next_group());
+        }
+        if let Some(hosts) = hosts {
+            let bytes = postcard::to_stdvec(hosts).map_err(|error| failed(io::Error::other(error)))?;
+            let size = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+            let section = [&size.to_le_bytes()[..], &crc32c(0, &bytes).to_le_bytes(), &bytes].concat();
+            self.write(len, &section)?;
+            (version, len) = (WITH_HOSTS, len + section.len() as u64);
+        }
         // Truncate the file, because a failed attempt may have written more.
         self.file.set_len(HEAD_BYTES + len).map_err(&failed)?;
         os::write_all_at(&self.file, &encode(version, default), 0).map_err(&failed)?;
@@ -396,7 +431,7 @@ fn decode(path: &Path, head: &[u8]) -> Result<(BackupInfo, u32, u32), BackupErro
     let mut from = Reader::new(Bytes::copy_from_slice(rest));
     let version = match from.u32().map_err(truncated)? {
         0 => return Err(damaged("it has format version 0")),
-        known @ (VERSION | WITH_GROUPS) => known,
+        known @ (VERSION | WITH_GROUPS | WITH_HOSTS) => known,
         newer => return Err(BackupError::Newer(path.to_owned(), newer)),
     };
     let mut fields =

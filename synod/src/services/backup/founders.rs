@@ -14,7 +14,7 @@ use synod_transport::ids::{ClusterId, LogIndex, NodeId};
 use crate::address::includes;
 use crate::base::error::StartError;
 use crate::base::message::InitialCluster;
-use crate::base::message::takeover::Restoration;
+use crate::base::message::rivalry::Restoration;
 use crate::storage::copies::Lineage;
 use crate::storage::directory::NO_ADDRESS;
 use crate::storage::record::{NodeIdentity, NodeRecord};
@@ -36,7 +36,6 @@ pub(super) struct Founder {
     pub(super) identity: NodeIdentity,
     pub(super) members: Configuration,
     store: u64,
-    host: String,
     cluster: InitialCluster,
 }
 
@@ -60,22 +59,19 @@ impl Founder {
             hosts.push(host);
         }
         let numbered = || (1..).map(NodeId::new).zip(&founders);
-        let ((id, &(store, ..)), host) = numbered()
-            .zip(hosts)
-            .nth(*own)
-            .ok_or_else(|| StartError::option("this host isn't among the members"))?;
+        let (id, &(store, ..)) =
+            numbered().nth(*own).ok_or_else(|| StartError::option("this host isn't among the members"))?;
         let voters =
             numbered().map(|(id, (store, address, _))| (id, Member::voter(StoreId(*store), *address)));
         let members = Configuration::new(voters).map_err(StartError::invalid_members)?;
         let initial = InitialCluster { cluster: cluster.0.to_be_bytes(), founders, uses_cbor: false };
-        Ok(Self { identity: NodeIdentity { cluster, id }, members, store, host, cluster: initial })
+        Ok(Self { identity: NodeIdentity { cluster, id }, members, store, cluster: initial })
     }
 
     /// Stores all but the identity. `now` is the index at which a restore on a single host would continue.
     pub(super) fn store(&self, record: &mut NodeRecord, now: LogIndex) -> Result<(), StartError> {
         let names = self.cluster.founders.iter().map(|(store, _, name)| (*store, name.clone()));
-        let restoration =
-            Restoration { cluster: self.cluster.cluster, index: now.get(), host: self.host.clone() };
+        let restoration = Restoration::new(self.identity.cluster, now.get());
         record.identity.store = self.store;
         record.set_names(names.collect())?;
         record.set_initial_cluster(&self.cluster)?;

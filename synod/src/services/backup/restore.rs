@@ -56,7 +56,8 @@ const FIRST_MEMBER: MemberId = 1;
 pub(crate) const TOMBSTONE: MemberId = 0;
 
 /// Restores a backup of any application into a new or empty data directory. The result is a new cluster with the same protocol and this one
-/// node. Start it as usual, at any address, and let empty nodes join it. Clients have to reconnect: they refuse another cluster.
+/// node. Start it as usual, and start the empty nodes without waiting for it: at the address of an old member, it waits until enough of
+/// them answer, or until you [declare the old cluster lost](crate::Remote::declare_lost). Clients have to reconnect: they refuse another cluster.
 ///
 /// **Stop all nodes of the old cluster first**, including one that an earlier restore has made, and never start them again. Then no log index,
 /// fencing token or session id repeats, not even one from after the backup, as long as this host's clock is right. Leased Snowflake ids wait
@@ -173,6 +174,7 @@ pub(crate) fn run_restore(
         (None, lost) => alone(successor(lost, &directory.environment)?),
     };
     directory.record.abandon_join()?;
+    directory.record.set_first_rival(identity.cluster, backup.hosts.clone())?;
     directory.set_node_identity(identity)?;
     path.as_deref().map_or(Ok(()), failed_restore::check)?;
     directory.record.identity.state.set(RESTORING, &[])?;

@@ -23,6 +23,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::base::environment::{Environment, wall_time};
 use crate::base::message::backup::{BackupRequest, Chunk, Origin};
+use crate::base::message::rivalry::Hosts;
 use crate::net::rpc::Response;
 use crate::replica::app::erased::{AnyService, AppType};
 use crate::replica::app::requests::Serve;
@@ -45,9 +46,8 @@ const LONG_POLL: Duration = Duration::from_secs(1);
 type Pull = (oneshot::Sender<Result<(Chunk, u64), Response>>, Instant);
 
 /// Which state is frozen. The file has the last command of the default group, and the commit index of any other.
-#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
-    Default,
+    Default(Hosts),
     Group,
 }
 
@@ -90,7 +90,7 @@ impl BackupServer {
         }
         // Freeze only on the leader, because the client's requests for chunks will be routed there.
         log.group.require_leader()?;
-        self.begin(request, &*log.group, log.app, Scope::Default).await
+        self.begin(request, &*log.group, log.app, Scope::Default(log.group.hosts())).await
     }
 
     /// Answers a request about a state that is frozen on this node. `None` for any other.
@@ -118,9 +118,9 @@ impl BackupServer {
         let (BackupRequest::Begin { measure } | BackupRequest::BeginWithGroups { measure }) = request else {
             return Err(ended());
         };
-        let permit = match scope {
-            Scope::Default => acquire(&self.permits, MAX_BACKUPS, "backups")?,
-            Scope::Group => acquire(&self.group_permits, MAX_GROUP_BACKUPS, "backups of groups")?,
+        let (permit, hosts) = match scope {
+            Scope::Default(hosts) => (acquire(&self.permits, MAX_BACKUPS, "backups")?, Some(hosts)),
+            Scope::Group => (acquire(&self.group_permits, MAX_GROUP_BACKUPS, "backups of groups")?, None),
         };
         let freeze = move |service: &AnyService| {
             let replica = (app.replica)(service).ok_or_else(|| failed("it runs no application"))?;
@@ -147,7 +147,7 @@ impl BackupServer {
         let (last, frozen, twin, groups) = read.map_err(|error| leader.unread(error))??;
         let status = leader.handle().status();
         let (term, index) =
-            (status.term.get(), if scope == Scope::Default { last } else { status.commit_index.get() });
+            (status.term.get(), if hosts.is_some() { last } else { status.commit_index.get() });
 
         let id = self.environment.random().map_err(|error| Response::Refused(error.to_string()))?;
         let origin = Origin { cluster: self.cluster.0, term, index, time_us: wall_time() };
@@ -165,11 +165,7 @@ impl BackupServer {
         running.retain(|_, pulls| !pulls.is_closed());
         running.insert(id, puller);
         drop(running);
-        Ok(if groups.is_empty() {
-            Response::postcard(&(id, origin))
-        } else {
-            Response::postcard(&(id, origin, groups))
-        })
+        Ok(Response::postcard(&(id, origin, groups, hosts)))
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<u64, mpsc::Sender<Pull>>> {

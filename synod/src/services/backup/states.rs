@@ -13,6 +13,7 @@ use super::error::BackupError;
 use super::file::{BackupFile, BackupInfo, End, Saved, Unfinished};
 use crate::base::environment::{Environment, wall_time};
 use crate::base::message::backup::Origin;
+use crate::base::message::rivalry::Hosts;
 use crate::base::protocol::{Protocol, ProtocolTag};
 use crate::replica::assembly::Engine;
 
@@ -32,7 +33,20 @@ pub fn create<A: App>(
     app: &A,
     protocol: Protocol,
 ) -> Result<BackupInfo, BackupError> {
-    write_first_state(path.as_ref(), (A::VERSION, app.hooks().freeze_as(Format::Cbor)), protocol)
+    write_first_state(path.as_ref(), (A::VERSION, app.hooks().freeze_as(Format::Cbor)), protocol, &[])
+}
+
+/// Like [`create`], for the state of a cluster that has run. `hosts` is what [`hosts`](crate::internal::hosts) has returned there, or empty.
+///
+/// # Errors
+/// Like [`create`].
+pub fn create_from_hosts<A: App>(
+    path: &Path,
+    app: &A,
+    protocol: Protocol,
+    hosts: &[u8],
+) -> Result<BackupInfo, BackupError> {
+    write_first_state(path, (A::VERSION, app.hooks().freeze_as(Format::Cbor)), protocol, hosts)
 }
 
 /// Reads the application's state in a backup: that of the group with this name, or with `None` that of the default group. The bytes are those from
@@ -55,8 +69,12 @@ fn write_first_state(
     path: &Path,
     (version, state): (u32, Result<Frozen, StoreError>),
     protocol: Protocol,
+    hosts: &[u8],
 ) -> Result<BackupInfo, BackupError> {
     let unwritable = |error: &dyn std::fmt::Display| BackupError::State(error.to_string());
+    let decoded = (!hosts.is_empty())
+        .then(|| Hosts::decode(hosts).ok_or_else(|| unwritable(&"its list of members is wrong")));
+    let hosts = decoded.transpose()?;
     let snapshot =
         state.and_then(|state| first_snapshot(version, FIRST, state)).map_err(|it| unwritable(&it))?;
     let file = Unfinished::create(path, Environment::default().random().map_err(BackupError::io(path))?)?;
@@ -65,10 +83,10 @@ fn write_first_state(
     let written = snapshot(&mut out).and_then(|()| out.flush());
     drop(out.into_parts());
     written.map_err(|error| error.downcast().unwrap_or_else(|error| unwritable(&error)))?;
-    let cluster = Engine::of(protocol).tag.apply(ClusterId(0)).0;
+    let cluster = Engine::of(protocol).tag.apply(hosts.as_ref().map_or(ClusterId(0), Hosts::cluster)).0;
     let origin = Origin { cluster, term: FIRST, index: FIRST, time_us: wall_time() };
     let saved = Saved { origin, len: appender.len, checksum: appender.checksum };
-    file.finish(&saved, End::after(&saved))
+    file.finish(&saved, End::after(&saved), hosts.as_ref())
 }
 
 fn open_state(path: &Path, group: Option<&str>) -> Result<Box<dyn Read + Send>, BackupError> {

@@ -11,6 +11,7 @@ use super::error::BackupError;
 use super::file::{Saved, Unfinished};
 use crate::base::environment::Environment;
 use crate::base::message::backup::{BackupRequest, Chunk, Origin};
+use crate::base::message::rivalry::Hosts;
 use crate::net::rpc::{Request, Response, Rpc, until_final};
 use crate::services::admin::AdminError;
 
@@ -29,6 +30,8 @@ pub(crate) struct Transfer {
     pub(crate) origin: Origin,
     /// The groups that have replicas in this state's catalog.
     pub(super) groups: Vec<u64>,
+    /// Only for the default group, and not from release 7.
+    pub(super) hosts: Option<Hosts>,
     is_complete: bool,
     reads: JoinSet<(Response, Duration)>,
     /// It grows with each numbered chunk, so that a small state costs few surplus requests.
@@ -49,14 +52,19 @@ impl Transfer {
         let response = until_final(&*cluster, &request, timeout).await;
         let Response::Done(reply) = response else { return Err(failure(&response, "")) };
         let ((id, origin), rest) = postcard::take_from_bytes(&reply).map_err(unexpected)?;
-        let groups =
-            if rest.is_empty() { Vec::new() } else { postcard::from_bytes(rest).map_err(unexpected)? };
+        let (groups, rest) = if rest.is_empty() {
+            (Vec::new(), rest)
+        } else {
+            postcard::take_from_bytes(rest).map_err(unexpected)?
+        };
+        let hosts = if rest.is_empty() { None } else { postcard::from_bytes(rest).map_err(unexpected)? };
         let (reads, received, next_number, failure) = Default::default();
         Ok(Self {
             cluster,
             id,
             origin,
             groups,
+            hosts,
             is_complete: false,
             reads,
             window: 1,

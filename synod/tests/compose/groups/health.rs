@@ -127,7 +127,7 @@ async fn a_node_is_promoted_and_leads_once_its_disk_has_room() {
     for protocol in PROTOCOLS {
         let hosts =
             Hosts::in_memory(&synod::testing::MemoryNetwork::seeded(1), move |it| it.protocol = protocol);
-        let voter = hosts.start::<List>(0, Start::Bootstrap).await;
+        let voter = hosts.start::<List>(0, Start::Create).await;
         let learner = hosts.builder(1, List::default()).options(|it| it.votes = false);
         let (learner, admin) = (learner.start(hosts.entry(1)).await.unwrap(), voter.admin());
         for is_transfer in [false, true] {
@@ -235,7 +235,7 @@ async fn no_change_of_members_leaves_a_quorum_that_cannot_store() {
     for (protocol, fault) in PROTOCOLS.into_iter().flat_map(|it| faults.map(|fault| (it, fault))) {
         let mut hosts =
             Hosts::in_memory(&synod::testing::MemoryNetwork::seeded(1), move |it| it.protocol = protocol);
-        let voter = hosts.start::<List>(0, Start::Bootstrap).await;
+        let voter = hosts.start::<List>(0, Start::Create).await;
         let _learner = hosts
             .builder(1, List::default())
             .options(|it| it.votes = false)

@@ -54,7 +54,7 @@ impl Cluster {
         tokio::spawn(watch_for_failures(gauges.clone(), damaged.clone(), self.history.clone()));
         tokio::spawn(watch_for_split(self.processes(), self.history.clone()));
         if !self.setup.settings.has_list {
-            self.launch(0, Start::Bootstrap);
+            self.launch(0, Start::Create);
             self.running(0).await?;
         }
         self.recover().await.map(drop)

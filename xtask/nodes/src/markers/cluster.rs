@@ -46,7 +46,7 @@ impl Cluster {
             (Setup { protocol, snapshot_after, programs, clients, histories, registers }, seeds())
         });
         for at in 0..VOTERS {
-            let start = if at == 0 { Start::Bootstrap } else { Start::Join(seeds()) };
+            let start = if at == 0 { Start::Create } else { Start::Join(seeds()) };
             let builder = this.power_on(at)?;
             this.host(at).launch(builder.start(start));
             this.running(at).await?;

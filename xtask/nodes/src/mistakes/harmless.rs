@@ -67,7 +67,8 @@ impl Site {
     async fn trial_during_power_cut(&mut self, backup: &Path) -> Result<()> {
         (0..VOTERS).for_each(|at| self.host(at).crash());
         self.builder(SPARE).restore(backup).await?;
-        let start = self.builder(SPARE).bootstrap([list(), vec![address(SPARE).to_string()]].concat());
+        let builder = self.builder(SPARE).options(|it| it.cluster_name = Some("trial".to_owned()));
+        let start = builder.bootstrap([list(), vec![address(SPARE).to_string()]].concat());
         self.host(SPARE).launch(start);
         self.running(SPARE).await?;
         (0..VOTERS).for_each(|at| self.start(at));

@@ -23,6 +23,7 @@ pub(super) enum Step {
     Restore,
     RestoreTruncated,
     Recover,
+    DeclareLost,
     FillDisk,
     HangDisk,
     FreeDisk,
@@ -45,7 +46,9 @@ pub(super) fn careless(rng: &mut Rng) -> Vec<(Step, usize)> {
 }
 
 fn procedure(rng: &mut Rng) -> Vec<(Step, usize)> {
-    use Step::{Kill, Recover, Remove, Restore, RestoreTruncated, Start, Stop, ToggleVolume, Wait, Wipe};
+    use Step::{
+        DeclareLost, Kill, Recover, Remove, Restore, RestoreTruncated, Start, Stop, ToggleVolume, Wait, Wipe,
+    };
     let first = pick(rng, VOTERS);
     let (one, others, spare) = (&[first], &[(first + 1) % VOTERS, (first + 2) % VOTERS], &[VOTERS]);
     let on = |hosts: &[usize], steps: &[Step]| {
@@ -57,7 +60,7 @@ fn procedure(rng: &mut Rng) -> Vec<(Step, usize)> {
         [
             on(others, clear),
             on(one, steps),
-            on(one, &[Start, Wait]),
+            on(one, if clear.len() == 1 { &[Start, DeclareLost, Wait] } else { &[Start] }),
             on(others, &[Start]),
             on(one, &[Wait, Stop, Start]),
         ]

@@ -56,16 +56,20 @@ pub(super) async fn serve(
         }
     };
     let store = || Node::builder(data, KeyValue::default()).options(configure);
+    let start = match seeds {
+        [] if std::path::Path::new(data).join("identity").exists() => Start::Existing,
+        [] => Start::Create,
+        seeds => Start::join(seeds),
+    };
     match role {
-        Role::KvNode => run(store(), address, seeds).await,
-        Role::GroupNode => run(store().group_kind(KIND, KeyValue::default), address, seeds).await,
-        _ => run(Node::builder(data, LockTable::default()).options(configure), address, seeds).await,
+        Role::KvNode => run(store(), address, start).await,
+        Role::GroupNode => run(store().group_kind(KIND, KeyValue::default), address, start).await,
+        _ => run(Node::builder(data, LockTable::default()).options(configure), address, start).await,
     }
 }
 
-async fn run(builder: NodeBuilder<impl App>, address: &str, seeds: &[String]) -> anyhow::Result<()> {
+async fn run(builder: NodeBuilder<impl App>, address: &str, start: Start) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
-    let start = if seeds.is_empty() { Start::Bootstrap } else { Start::join(seeds) };
     let node = tokio::select! {
         node = builder.listen(address).start(start) => node?,
         _ = terminate.recv() => return Ok(()),

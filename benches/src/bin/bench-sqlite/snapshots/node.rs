@@ -67,12 +67,13 @@ pub(crate) struct Args {
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(args: Args) -> Result<()> {
     let state = Sqlite::new(Orders).with_database_as_snapshot();
+    let first = if args.data.join("identity").exists() { Start::Existing } else { Start::Create };
     let builder = Node::builder(args.data, state).listen(args.address).options(|options| {
         if args.short_log {
             (options.driver.snapshot_after_bytes, options.consensus.keep_entries) = (1 << 20, 0);
         }
     });
-    let node = builder.start(args.join.map_or(Start::Bootstrap, |seed| Start::join([seed]))).await?;
+    let node = builder.start(args.join.map_or(first, |seed| Start::join([seed]))).await?;
     let client = node.client().with_timeout(TIMEOUT);
     let (is_over, mut callers, mut rows) = (Arc::new(AtomicBool::new(false)), JoinSet::new(), 0);
     while let Some(line) = spawn_blocking(|| std::io::stdin().lines().next()).await? {

@@ -11,7 +11,11 @@ use super::site::{Site, is_healthy, row, rows, until};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_procedures_work_as_written() {
     let page = Page::read("backups.md");
-    tokio::join!(Box::pin(back_up_and_restore(&page)), Box::pin(recover(&page)));
+    tokio::join!(
+        Box::pin(back_up_and_restore(&page)),
+        Box::pin(recover(&page)),
+        Box::pin(declare_lost(&page))
+    );
     page.assert_all_run_except(&[
         ("synod-kv *", "the tests of `synod-kv` run these; this test calls `NodeBuilder::recover`"),
         ("synod-etcd recover", "is named as an example"),
@@ -110,6 +114,24 @@ async fn recover(page: &Page) {
     site.check_and_write().await;
 }
 
+/// One member is recovered while the others serve, and their hosts are lost later.
+async fn declare_lost(page: &Page) {
+    let mut site = Site::running(page, 3, &[]).await;
+    site.follow("The rule for two clusters");
+    site.stop(0).await;
+    site.builder(0).recover().await.unwrap();
+    site.start(0, |_| ());
+    site.await_readyz(0, |it| it.status == 503 && it.body.contains("working cluster")).await;
+    site.stop(1).await;
+    site.stop(2).await;
+    let name = site.name(0);
+    site.await_readyz(0, |it| it.status == 503 && it.body.contains(&format!("synodctl declare-lost {name}")))
+        .await;
+    site.set("HOST:PORT", &name);
+    site.run("declare-lost").await;
+    site.await_ready(0).await;
+}
+
 /// The term and the index.
 async fn last_entry(site: &mut Site<'_>, at: usize) -> [u64; 2] {
     site.set("DIRECTORY", &format!("db-{at}"));
@@ -123,7 +145,8 @@ async fn save_groups(site: &mut Site<'_>, survivor: usize) {
     site.follow("Save the groups of other survivors");
     site.builder(survivor).recover().await.unwrap();
     site.set_bootstrap(&[survivor]);
-    site.start_all(&[survivor]).await;
+    site.start(survivor, |it| it.cluster_name = Some("survivor".to_owned()));
+    site.await_ready(survivor).await;
     let name = site.name(survivor);
     site.set("HOST:PORT", &name);
     let summary = site.run("--nodes").await;

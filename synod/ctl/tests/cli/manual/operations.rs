@@ -43,7 +43,7 @@ async fn bootstrap_and_restart(page: &Page) {
     // The restarts also introduce a preferred leader.
     let preferred = site.name(0);
     for at in 0..3 {
-        site.follow("A cluster that has outgrown its list");
+        site.follow("Grow from one node");
         assert!(!site.run("status").await.contains("join_only"));
 
         site.follow("Stop a node");

@@ -9,7 +9,7 @@ mod load;
 mod markers;
 mod release;
 mod replicas;
-mod takeover;
+mod rivalry;
 mod upgrade;
 
 use std::process::ExitCode;

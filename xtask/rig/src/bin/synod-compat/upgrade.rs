@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use crate::cargo::Workspace;
 use crate::cluster::{BOOKING, Cluster, Node, SHARDS, WAIT, client};
 use crate::load::{Load, Writer};
-use crate::{markers, release, replicas, takeover};
+use crate::{markers, release, replicas, rivalry};
 
 /// A node takes a snapshot after 64 MiB of commands, which are 256 values of the largest size.
 const BULK_BYTES: usize = 256 << 10;
@@ -29,8 +29,8 @@ pub(crate) fn check(root: &Path) -> Result<bool> {
         passes("replicas", "raft", |_| replicas::run("", old, new))?,
         passes("replicas", "paxos", |_| replicas::run("--paxos", old, new))?,
         passes("markers", "raft", |cluster| markers::run(cluster, old))?,
-        passes("old nodes of the release", "raft", |cluster| takeover::waits(cluster, old, new))?,
-        passes("a recovery by the release", "raft", |cluster| takeover::waits(cluster, new, old))?,
+        passes("old nodes of the release", "raft", |cluster| rivalry::waits(cluster, old, new))?,
+        passes("a recovery by the release", "raft", |cluster| rivalry::waits(cluster, new, old))?,
         passes("nodes", "raft", |cluster| run(cluster, old, new))?,
         passes("nodes", "paxos", |cluster| run(cluster, old, new))?,
         passes("groups", "raft", |cluster| run_groups(cluster, old, new))?,

@@ -1,11 +1,11 @@
-//! A restore or a recovery stops the cluster whose current member it has replaced, and no other.
+//! A cluster stops for a restore or a recovery that has replaced it by a fact, and for no other.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use synod::{NodeBuilder, Protocol, Start};
 
-use super::hosts::{FIRST, Host, PEERS, Starting, assert_formed, assert_refused, assert_waiting, running};
+use super::hosts::{Host, PEERS, Starting, assert_formed, assert_refused, assert_waiting, running};
 use super::restores::{backed_up, restore};
 use super::{PROTOCOLS, Sum, SumNode, Total, assert_says, pass, soon};
 
@@ -27,11 +27,11 @@ pub(super) async fn assert_stopped(nodes: &[SumNode]) {
     }
 }
 
-/// Starts a restored or recovered node while it and the other hosts refuse each other's connections.
-async fn start_unseen(hosts: &[Host], at: usize, list: &[&str]) -> SumNode {
+/// Starts a restored or recovered node by a declaration, while it and the other hosts refuse each other's connections.
+pub(super) async fn start_unseen(hosts: &[Host], at: usize, list: &[&str]) -> SumNode {
     let own = &hosts[at].network;
     hosts.iter().filter(|it| it.name != hosts[at].name).for_each(|it| own.reject(&it.network));
-    let node = soon(named(&hosts[at]).bootstrap(list.to_vec())).await.unwrap();
+    let node = hosts[at].declared(tokio::spawn(named(&hosts[at]).bootstrap([list.join(",")]))).await;
     own.heal();
     node
 }
@@ -52,7 +52,9 @@ async fn two_sites(protocol: Protocol) -> (Vec<Host>, Vec<SumNode>, Vec<SumNode>
     old.pop();
     assert_eq!(old[0].call(&100).await, Ok(105));
     hosts[2].builder().recover().await.unwrap();
-    let new = running(hosts[2..].iter().map(|it| tokio::spawn(it.builder().bootstrap(NEW_SITE)))).await;
+    let starting = Vec::from_iter(hosts[2..].iter().map(|it| tokio::spawn(it.builder().bootstrap(NEW_SITE))));
+    hosts[2].declare_lost().await.unwrap();
+    let new = running(starting).await;
     assert_eq!(new[1].call(&1).await, Ok(6));
     (hosts, old, new)
 }
@@ -125,7 +127,7 @@ async fn either_side_can_be_kept_with_join_only() {
         let cluster = old[0].identity().cluster;
         hosts.iter_mut().for_each(Host::crash);
         restore(&mut hosts[..1], &directory).await;
-        let _restored = running([join_only(&hosts[0])]).await;
+        let _restored = hosts[0].declared(join_only(&hosts[0])).await;
         for node in running(hosts[1..].iter().map(join_only)).await {
             soon(node.stopped()).await.unwrap();
         }
@@ -154,8 +156,8 @@ async fn a_trial_that_lists_the_original_disturbs_neither_its_restart_nor_a_repl
         hosts.iter_mut().for_each(Host::crash);
         let mut trial = [hosts[0].another(3)];
         restore(&mut trial, &directory).await;
-        let start = async || soon(trial[0].builder().bootstrap([PEERS[0], "db-3:7000"])).await.unwrap();
-        let copy = start().await;
+        let start = || tokio::spawn(trial[0].builder().bootstrap([PEERS[0], "db-3:7000"]));
+        let copy = trial[0].declared(start()).await;
         let mut original = running(hosts.iter().map(Host::bootstrap)).await;
         pass(MEETING).await;
         assert_eq!(original[0].ask(&Total).await, Ok(5));
@@ -163,7 +165,7 @@ async fn a_trial_that_lists_the_original_disturbs_neither_its_restart_nor_a_repl
         original[2] = running([hosts[2].bootstrap()]).await.remove(0);
         assert_formed(&original).await;
         copy.stop().await;
-        assert_eq!(start().await.call(&100).await, Ok(105));
+        assert_eq!(running([start()]).await[0].call(&100).await, Ok(105));
     }
 }
 
@@ -216,7 +218,7 @@ async fn a_trial_on_a_replaced_host_spares_a_node_that_returns_while_another_is_
     for protocol in PROTOCOLS {
         let (hosts, _nodes, trial) = trial_after_a_missed_replacement(protocol).await;
         let returning = hosts[0].bootstrap();
-        pass(Duration::from_secs(2)).await;
+        pass(MEETING).await;
         hosts[3].network.heal();
         let returned = running([returning]).await;
         pass(MEETING).await;
@@ -224,40 +226,51 @@ async fn a_trial_on_a_replaced_host_spares_a_node_that_returns_while_another_is_
     }
 }
 
-#[synod_slow::slow]
-#[tokio::test(start_paused = true)]
-async fn a_node_that_took_a_trial_for_a_takeover_returns_once_its_cluster_reaches_it() {
-    for (protocol, trial_ends) in PROTOCOLS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
-        let (mut hosts, _nodes, trial) = trial_after_a_missed_replacement(protocol).await;
-        // To the returning node, this looks exactly like a restore after the loss of both other hosts.
-        assert_stopped(&running([hosts[0].bootstrap()]).await).await;
-        assert_refused(soon(hosts[0].bootstrap()).await.unwrap());
-        assert_eq!(trial.call(&2).await, Ok(7));
-        if trial_ends {
-            hosts[2].crash();
-        }
-        hosts[3].network.heal();
-        pass(MEETING).await;
-        let returned = running([hosts[0].bootstrap()]).await;
-        pass(MEETING).await;
-        assert_eq!(returned[0].call(&1).await, Ok(6));
-    }
+/// Host 3 has joined the cluster, and is then restored from a backup that names it.
+async fn restored_fourth_host(list: &[&str]) -> (Vec<Host>, Vec<SumNode>, SumNode) {
+    let (mut hosts, old, directory) = backed_up(Protocol::Raft).await;
+    hosts.push(hosts[0].another(3));
+    let _fourth = soon(named(&hosts[3]).bootstrap(PEERS)).await.unwrap();
+    pass(MEETING).await;
+    std::fs::remove_file(directory.path().join("backup")).unwrap();
+    old[0].admin().backup(directory.path().join("backup")).await.unwrap();
+    restore(&mut hosts[3..], &directory).await;
+    let restored = start_unseen(&hosts, 3, list).await;
+    (hosts, old, restored)
 }
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
-async fn a_member_that_never_knew_the_replaced_one_restarts_no_stopped_node() {
-    let (mut hosts, old, directory) = backed_up(Protocol::Raft).await;
-    hosts.push(hosts[0].another(3));
-    hosts[2].crash();
-    let _fourth = soon(named(&hosts[3]).bootstrap(PEERS)).await.unwrap();
+async fn a_cluster_that_was_restored_on_new_hosts_forgets_the_old_ones() {
+    let (mut old, _, directory) = backed_up(Protocol::Raft).await;
+    old.iter_mut().for_each(Host::crash);
+    let mut hosts = [3, 4, 5].map(|it| old[0].another(it));
+    let start = |it: &Host| tokio::spawn(it.builder().bootstrap(["db-3:7000", "db-4:7000", "db-5:7000"]));
+    restore(&mut hosts[..1], &directory).await;
+    let _restored = running(hosts.iter().map(start)).await;
     pass(MEETING).await;
-    restore(&mut hosts[3..], &directory).await;
-    let _restored = start_unseen(&hosts, 3, &["db-3:7000"]).await;
-    assert_stopped(&old[..2]).await;
-    let _outdated = running([hosts[2].bootstrap()]).await;
-    pass(MEETING).await;
-    assert_refused(soon(hosts[0].bootstrap()).await.unwrap());
+    hosts[0].crash();
+    hosts[1..].iter_mut().for_each(Host::wipe);
+    hosts[0].builder().recover().await.unwrap();
+    assert_eq!(running(hosts.iter().map(start)).await[0].call(&1).await, Ok(6));
+}
+
+#[synod_slow::slow]
+#[tokio::test(start_paused = true)]
+async fn a_node_that_an_outdated_backup_lets_start_stops_nobody_and_yields() {
+    for protocol in PROTOCOLS {
+        let (mut hosts, old, directory) = backed_up(protocol).await;
+        hosts.push(hosts[0].another(3));
+        let _fourth = soon(named(&hosts[3]).bootstrap(PEERS)).await.unwrap();
+        pass(MEETING).await;
+        restore(&mut hosts[3..], &directory).await;
+        hosts[3].network.isolate();
+        let restored = soon(hosts[3].builder().bootstrap(["db-3:7000"])).await.unwrap();
+        hosts[3].network.heal();
+        assert_stopped(&[restored]).await;
+        assert_eq!(old[0].call(&1).await, Ok(6));
+        assert_refused(soon(hosts[3].builder().bootstrap(["db-3:7000"])).await);
+    }
 }
 
 #[synod_slow::slow]
@@ -283,39 +296,19 @@ async fn a_single_node_with_another_cluster_name_serves_at_the_address_of_a_dead
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
-async fn a_single_node_without_a_name_serves_at_the_address_of_a_member_that_had_another_list() {
-    let (mut hosts, _nodes, _) = backed_up(Protocol::Raft).await;
+async fn a_single_node_at_the_address_of_a_member_stops_until_it_has_another_name() {
+    let (mut hosts, nodes, _) = backed_up(Protocol::Raft).await;
     hosts[2].wipe();
     hosts[2].network.isolate();
-    let single = soon(hosts[2].builder().bootstrap(["db-2:7000"])).await.unwrap();
-    hosts[2].network.heal();
-    pass(MEETING).await;
+    let single = soon(named(&hosts[2]).start(Start::Bootstrap)).await.unwrap();
     assert_eq!(single.call(&100).await, Ok(100));
-}
-
-/// A restored cluster doesn't know from which list it was created.
-#[synod_slow::slow]
-#[tokio::test(start_paused = true)]
-async fn a_single_node_stops_only_if_the_dead_member_had_its_list() {
-    for (list, is_stranger) in [(PEERS.to_vec(), true), (FIRST.to_vec(), false)] {
-        let (mut hosts, _, directory) = backed_up(Protocol::Raft).await;
-        hosts.iter_mut().for_each(Host::wipe);
-        restore(&mut hosts[..1], &directory).await;
-        let _first = soon(hosts[0].builder().bootstrap(list)).await.unwrap();
-        let _others = running(hosts[1..].iter().map(Host::bootstrap)).await;
-        pass(MEETING).await;
-
-        hosts.iter_mut().for_each(Host::crash);
-        hosts[0].wipe();
-        let single = soon(hosts[0].builder().bootstrap(FIRST)).await.unwrap();
-        let others = running(hosts[1..].iter().map(Host::bootstrap)).await;
-        pass(MEETING).await;
-        match is_stranger {
-            true => assert_eq!(single.call(&100).await, Ok(100)),
-            false => assert_stopped(&[single]).await,
-        }
-        assert_eq!(others[0].call(&1).await, Ok(6));
-    }
+    hosts[2].network.heal();
+    assert_stopped(&[single]).await;
+    assert_refused(soon(named(&hosts[2]).start(Start::Bootstrap)).await);
+    let renamed = named(&hosts[2]).options(|it| it.cluster_name = Some("test".to_owned()));
+    let single = soon(renamed.start(Start::Bootstrap)).await.unwrap();
+    pass(MEETING).await;
+    assert_eq!((single.call(&1).await, nodes[0].call(&1).await), (Ok(101), Ok(6)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -329,7 +322,7 @@ async fn a_restore_uses_a_directory_in_which_a_node_has_only_waited() {
     asking.abort();
     hosts.iter_mut().for_each(Host::crash);
     hosts[0].builder().restore(&backup).await.unwrap();
-    assert_eq!(running([join_only(&hosts[0])]).await[0].ask(&Total).await, Ok(5));
+    assert_eq!(hosts[0].declared(join_only(&hosts[0])).await.ask(&Total).await, Ok(5));
 
     tokio::time::resume();
     drop(synod::DataDirectory::open(&data).unwrap());
@@ -353,26 +346,28 @@ async fn the_old_site_can_be_kept_although_the_new_one_has_another_list() {
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
-async fn stopped_nodes_wait_for_a_restored_host_that_they_never_listed_until_their_list_changes() {
-    let (mut hosts, old, directory) = backed_up(Protocol::Raft).await;
-    hosts.push(hosts[0].another(3));
-    let _fourth = soon(named(&hosts[3]).bootstrap(PEERS)).await.unwrap();
-    pass(MEETING).await;
-    restore(&mut hosts[3..], &directory).await;
-    let _restored = start_unseen(&hosts, 3, &PEERS).await;
+async fn stopped_nodes_wait_for_a_restored_host_that_they_never_listed_until_it_is_declared_lost() {
+    let (mut hosts, old, _restored) = restored_fourth_host(&PEERS).await;
     assert_stopped(&old).await;
+    assert_refused(soon(hosts[0].bootstrap()).await.unwrap());
     hosts[3].crash();
-    let mut waiting = [hosts[0].bootstrap()];
+    let mut waiting = Vec::from_iter(hosts[..3].iter().map(Host::bootstrap));
     assert_waiting(&mut waiting).await;
-    waiting[0].abort();
-    hosts[0].crash();
-    let start = |it: &Host| tokio::spawn(it.builder().bootstrap([format!("{}:7000", it.name)]));
-    assert_eq!(running(hosts[..3].iter().map(start)).await[0].call(&1).await, Ok(6));
+    for host in &hosts[..3] {
+        host.declare_lost().await.unwrap();
+    }
+    let old = running(waiting).await;
+    assert_eq!(old[0].call(&1).await, Ok(6));
+
+    // The later declaration wins.
+    assert_refused(soon(named(&hosts[3]).bootstrap(PEERS)).await);
+    pass(MEETING).await;
+    assert_eq!(old[0].call(&1).await, Ok(7));
 }
 
 #[synod_slow::slow]
 #[tokio::test(start_paused = true)]
-async fn a_recovered_node_waits_until_the_operator_stops_an_old_node_that_reaches_no_voter() {
+async fn an_old_node_that_reaches_no_voter_prevents_no_declaration_and_stops() {
     let (mut hosts, _old, _) = backed_up(Protocol::Raft).await;
     let fourth = hosts[0].another(3);
     let learner = soon(named(&fourth).options(|it| it.votes = false).bootstrap(PEERS)).await.unwrap();
@@ -381,8 +376,10 @@ async fn a_recovered_node_waits_until_the_operator_stops_an_old_node_that_reache
     hosts[0].builder().recover().await.unwrap();
     let mut recovered = [tokio::spawn(hosts[0].builder().bootstrap([PEERS[0], "db-3:7000"]))];
     assert_waiting(&mut recovered).await;
-    learner.stop().await;
-    assert_eq!(running(recovered).await[0].call(&1).await, Ok(6));
+    let [recovered] = recovered;
+    let recovered = hosts[0].declared(recovered).await;
+    assert_stopped(&[learner]).await;
+    assert_eq!(recovered.call(&1).await, Ok(6));
 }
 
 #[synod_slow::slow]
@@ -392,7 +389,7 @@ async fn a_recovered_node_that_lists_only_itself_stops_the_old_site_when_that_re
     cut_uplink(&hosts);
     hosts[2].crash();
     hosts[2].builder().recover().await.unwrap();
-    let recovered = soon(hosts[2].builder().bootstrap(["db-2:7000"])).await.unwrap();
+    let recovered = hosts[2].declared(tokio::spawn(hosts[2].builder().bootstrap(["db-2:7000"]))).await;
     hosts[2].network.heal();
     assert_stopped(&old[..2]).await;
     assert_eq!(recovered.call(&1).await, Ok(6));
