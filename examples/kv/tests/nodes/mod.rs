@@ -96,7 +96,7 @@ impl Nodes {
     pub(crate) fn restart(&mut self, node: usize) {
         match node {
             0 if self.config(node).data.join("identity").exists() => {
-                self.run(node, Task::Run(self.config(node)))
+                self.run(node, Task::Run(self.config(node)));
             }
             0 => self.run(node, Task::Create(self.config(node))),
             _ => self.join(node),

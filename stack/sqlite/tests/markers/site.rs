@@ -104,7 +104,7 @@ impl Site {
                 answer.as_ref().err().is_none_or(|it| it.to_string().contains("is running")),
                 "{answer:?}"
             );
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         tokio::select! {
             () = self.start(0) => {}
