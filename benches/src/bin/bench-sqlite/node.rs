@@ -127,7 +127,7 @@ fn delay(number: u64) -> Duration {
 pub(crate) struct Args {
     data: PathBuf,
     address: String,
-    /// Join this node. Without it, bootstrap a cluster.
+    /// Join this node. Without it, create a cluster.
     #[arg(long)]
     join: Option<String>,
     /// Only count the rows, in memory. No database can be faster than that.

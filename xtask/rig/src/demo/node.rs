@@ -33,7 +33,7 @@ impl Role {
     }
 }
 
-/// Runs until SIGTERM. Without seeds, the node bootstraps the cluster.
+/// Runs until SIGTERM. Without seeds, the node creates the cluster.
 pub(super) async fn serve(
     protocol: Protocol,
     role: Role,

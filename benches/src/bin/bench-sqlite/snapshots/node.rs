@@ -56,7 +56,7 @@ pub(crate) struct Load {
 pub(crate) struct Args {
     data: PathBuf,
     address: String,
-    /// Join this node. Without it, bootstrap a cluster or restart.
+    /// Join this node. Without it, create a cluster or restart.
     #[arg(long)]
     join: Option<String>,
     /// Purge the log after 1 MiB, so that a quick run needs a transfer too.
