@@ -154,8 +154,7 @@ async fn nodes_that_cannot_reach_themselves_bootstrap_join_repair_and_restore() 
         nodes[0].admin().backup(directory.path().join("backup")).await.unwrap();
         sites.iter_mut().for_each(Site::wipe);
         sites[2].builder().restore(directory.path().join("backup")).await.unwrap();
-        let restored = sites[2].start(&list).await;
-        nodes = vec![restored, sites[0].start(&list).await, sites[1].start(&list).await];
+        nodes = join_all([2, 0, 1].map(|at| sites[at].start(&list))).await;
         assert_serves(&nodes, &mut count).await;
     }
 }
