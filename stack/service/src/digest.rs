@@ -107,6 +107,11 @@ impl Digests {
         self.lock().recent.get(&index).cloned()
     }
 
+    /// Whether the replica is past this entry for good, so that a missing checksum won't come.
+    pub fn has_passed(&self, index: u64) -> bool {
+        index <= self.lock().settled
+    }
+
     /// Whether [`take_new`](Self::take_new) has a result.
     pub fn has_new(&self) -> bool {
         self.lock().new_one().is_some()

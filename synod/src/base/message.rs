@@ -235,7 +235,7 @@ pub(crate) enum Response {
     Overview(Overview),
     /// This node's state.
     Status(NodeStatus),
-    /// This node no longer has the changes up to this index.
+    /// This node no longer has the changes, or the checksums, up to this index.
     Missed(u64),
     /// This node doesn't know the request. Nothing happened.
     Unsupported(String),

@@ -373,6 +373,27 @@ async fn an_outvoted_replica_serves_again_although_the_others_have_diverged_sinc
     sums.stop().await;
 }
 
+#[synod_slow::slow]
+#[tokio::test]
+async fn the_comparison_is_repeated_if_a_snapshot_takes_the_deciding_voter_past_it() {
+    for protocol in PROTOCOLS {
+        let mut sums = Sums::start((protocol, None), Duration::from_secs(3600)).await;
+        let [leader, wrong, absent] = sums.roles().await;
+        sums.nodes[absent].stop().await;
+        let node = &sums.nodes[leader];
+        let is_missed = async || node.admin().redundancy().await.is_ok_and(|it| !it.at_risk.is_empty());
+        Wait::DEFAULT.until_async(is_missed).await;
+        sums.miscount(wrong).await;
+        let check = node.handle().read(Consistency::Stale, Replica::check).await.unwrap();
+        node.handle().propose(check).await.unwrap();
+        assert!(sums.purge(leader).await);
+        sums.await_sum(wrong, 1001).await;
+        sums.restart(absent).await;
+        Wait::DEFAULT.until_async(async || sums.client(wrong).await.query(&0).await == Ok(1)).await;
+        sums.stop().await;
+    }
+}
+
 /// A map that is serialized as a list of pairs, in any order.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(from = "Vec<(u64, u64)>", into = "Vec<(u64, u64)>")]

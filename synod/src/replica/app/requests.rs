@@ -118,10 +118,11 @@ pub(crate) trait Serve: Sync {
             (ReplicaRequest::Checksum { .. }, Some(digests)) if digests.abstains() => {
                 Response::Refused("this replica has given way to another state".to_owned())
             }
-            (ReplicaRequest::Checksum { index }, Some(digests)) => {
-                let missing = || Response::NotDone(format!("there is no checksum for entry {index}"));
-                digests.at(index).map_or_else(missing, Response::cbor)
-            }
+            (ReplicaRequest::Checksum { index }, Some(digests)) => match digests.at(index) {
+                Some(digest) => Response::cbor(digest),
+                None if digests.has_passed(index) => Response::Missed(index),
+                None => Response::NotDone(format!("there is no checksum for entry {index}")),
+            },
             (ReplicaRequest::NewestChecksum, Some(digests)) => digests
                 .newest()
                 .map_or_else(|| Response::NotDone("there is no checksum".to_owned()), Response::cbor),

@@ -24,7 +24,7 @@ use crate::storage::outvoted::{Differences, rebuilt, verdict};
 use crate::storage::sources::{ReplicaId, Source};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
-/// How long a replica waits for the checksums of the others. One that has restarted meanwhile never has its checksum.
+/// How long a replica waits for the checksums of the others.
 const PATIENCE: Duration = Duration::from_secs(3600);
 /// A replica asks for an early comparison at most this often. A program that only checkpoints a database looks like one that writes.
 const EARLY_INTERVAL: Duration = Duration::from_secs(60);
@@ -124,7 +124,9 @@ impl Supervised {
             let voters = self.siblings.voters();
             let missing = Vec::from_iter(voters.iter().copied().filter(|id| !answers.contains_key(id)));
             let mut is_final = missing.is_empty();
-            answers.extend(self.checksums(missing, ReplicaRequest::Checksum { index }).await);
+            let responses = self.siblings.ask(missing, ReplicaRequest::Checksum { index }).await;
+            let is_skipped = responses.iter().any(|(_, it)| matches!(it, Response::Missed(_)));
+            answers.extend(responses.into_iter().filter_map(read_checksum));
             let known = Vec::from_iter(voters.iter().filter_map(|id| answers.get(id)?.as_ref()));
             let silent = voters.iter().filter(|id| !answers.contains_key(id)).count();
             match judge(own, &known, silent, voters.len()) {
@@ -132,6 +134,12 @@ impl Supervised {
                     Some(majority) => return Some(Defeat::Outvoted(majority)),
                     None => is_final |= self.confirm(own, &known, voters.len()),
                 },
+                // A snapshot has taken the deciding voter past this entry, so only a later comparison can decide.
+                Finding::Open
+                    if is_skipped && known.iter().any(|it| own.matches_content(it) == Some(false)) =>
+                {
+                    is_final = matches!(self.begin_comparison().await, Response::Done(_));
+                }
                 Finding::Open => {}
                 // The log reports a difference from the leader.
                 Finding::Tie if !digests.are_conclusive() => {}
@@ -278,13 +286,7 @@ impl Supervised {
     }
 
     async fn checksums(&self, voters: Vec<NodeId>, request: ReplicaRequest) -> Vec<(NodeId, Option<Digest>)> {
-        let responses = self.siblings.ask(voters, request).await;
-        let read = |(id, response)| match response {
-            Response::Done(reply) => Some((id, minicbor_serde::from_slice(&reply).ok())),
-            Response::Refused(_) => Some((id, None)),
-            _ => None,
-        };
-        responses.into_iter().filter_map(read).collect()
+        self.siblings.ask(voters, request).await.into_iter().filter_map(read_checksum).collect()
     }
 
     /// Lets the leader begin a comparison, because another program has written to the database. Returns whether it has begun.
@@ -323,6 +325,15 @@ impl Supervised {
             }
         };
         timeout(limit, begin).await.unwrap_or_else(|_| Response::InDoubt("the leader is busy".to_owned()))
+    }
+}
+
+/// One of the [`Answers`], unless the replica has no checksum.
+fn read_checksum((id, response): (NodeId, Response)) -> Option<(NodeId, Option<Digest>)> {
+    match response {
+        Response::Done(reply) => Some((id, minicbor_serde::from_slice(&reply).ok())),
+        Response::Refused(_) => Some((id, None)),
+        _ => None,
     }
 }
 
