@@ -469,6 +469,24 @@ fn a_member_that_is_restored_alone_serves_at_once_if_nobody_calls_it() {
 
 #[synod_slow::slow]
 #[test]
+fn a_lone_member_that_its_cluster_stops_names_the_flags_with_which_it_joins() {
+    let (cluster, old) = Cluster::with_backup();
+    drop(old);
+    let (host, alone) = (&cluster.0[0], format!("--name m0 --initial-cluster m0={}", cluster.0[0].peer));
+    host.shell("rm -rf data/member");
+    let mut first = host.spawn(&format!("{LISTEN} {} {alone}", host.peer));
+    first.wait_for_line("serving etcd's API").unwrap();
+    let _others = [1, 2].map(|at| cluster.spawn(at));
+    let join = "--initial-cluster-state existing";
+    first.wait_for_line(join).unwrap();
+    drop(first);
+    host.shell("rm -rf data/member");
+    let first = host.spawn(&format!("{LISTEN} {} {} {join}", host.peer, cluster.flags(0)));
+    assert_eq!(Member::serving(first).unwrap().get("key"), "later");
+}
+
+#[synod_slow::slow]
+#[test]
 fn a_running_cluster_is_restored_host_by_host() {
     let (cluster, [first, second, third]) = Cluster::with_backup();
     drop(first);

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail, ensure};
-use synod::internal::{Connect, check_join, start_like_etcd};
+use synod::internal::{Connect, check_join, describe, start_like_etcd};
 use synod::{AdminError, CallError, Config, Node, NodeBuilder, Remote, Replica, Start, StartError};
 use synod_etcd::Etcd;
 use synod_etcd::internal::{Addition, HowAdded, WhoAnnounced, short_cluster_id};
@@ -79,6 +79,18 @@ pub(crate) async fn start(
         tokio::spawn(remove_after_promotion(node.clone(), learner));
     }
     Ok(node)
+}
+
+/// Translates the remedy in an error of the node, which names Synod's own settings.
+pub(crate) fn name_the_flags(error: anyhow::Error) -> anyhow::Error {
+    match describe(&*error) {
+        text if text.contains("`bootstrap`") => anyhow!(
+            "{text}. With etcd's flags, `bootstrap` is --initial-cluster, which must also list the member itself, and \
+             `cluster_name` is --initial-cluster-token. To join a cluster, pass --initial-cluster-state existing. A removed \
+             member first needs `etcdctl member add`"
+        ),
+        _ => error,
+    }
 }
 
 impl Applicant {

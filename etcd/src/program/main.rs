@@ -146,7 +146,7 @@ fn run(Cli { task, flags }: Cli) -> anyhow::Result<()> {
             None => {
                 let signals = Signals::catch().context("signals cannot be caught")?;
                 // Serve on a worker thread, so that no request has to wake the main thread.
-                tokio::spawn(node::serve(flags, signals)).await?
+                tokio::spawn(node::serve(flags, signals)).await?.map_err(joining::name_the_flags)
             }
             Some(Task::Recover { clock_offset, flags }) => node::recover(&flags, clock_offset).await,
             Some(Task::Import(task)) => import(task).await,

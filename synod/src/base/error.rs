@@ -200,7 +200,8 @@ pub enum OperationError {
     Refused(#[from] ChangeError),
     /// This node was removed from the cluster, or has lost its disk. To return, it needs an empty directory, and gets a new id.
     #[error(
-        "node {0} was removed from the cluster; to return, it must join as a new node with an empty directory"
+        "node {0} was removed from the cluster; to return, it must join as a new node with an empty directory, and with a \
+         current member in `bootstrap`"
     )]
     Removed(NodeId),
     /// A node was asked to replace itself.
