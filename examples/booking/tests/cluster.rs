@@ -35,9 +35,14 @@ impl Cluster {
             it.driver.snapshot_after_commands = 100;
         });
         let mut this = Self { hosts, nodes: [None, None, None] };
-        let start = async |at| Some(this.launch(at, Program::Version1).await);
-        this.nodes = tokio::join!(start(0), start(1), start(2)).into();
+        this.start_all().await;
         this
+    }
+
+    /// New and restored nodes wait for each other.
+    pub(crate) async fn start_all(&mut self) {
+        let start = async |at| Some(self.launch(at, Program::Version1).await);
+        self.nodes = tokio::join!(start(0), start(1), start(2)).into();
     }
 
     pub(crate) fn builder(&self, at: usize, program: Program) -> NodeBuilder<()> {

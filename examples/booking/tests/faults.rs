@@ -119,10 +119,8 @@ impl Test {
             self.cluster.wipe(at).await;
         }
         self.cluster.builder(0, Program::Version1).restore(backup).await.unwrap();
-        self.cluster.start(0, Program::Version1).await;
+        self.cluster.start_all().await;
         self.start_load().await;
-        self.cluster.start(1, Program::Version1).await;
-        self.cluster.start(2, Program::Version1).await;
         self.recovers("a restore").await;
     }
 
