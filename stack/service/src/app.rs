@@ -43,7 +43,7 @@ pub trait App: State + Sized {
     ///
     /// Any serde type works, up to [`MAX_DEPTH`](crate::MAX_DEPTH) levels deep. Commands stay in the log for a while and are read by newer
     /// versions of your program. So add variants at the end, and use them only once all nodes run the new version: a replica that can't read
-    /// a command applies nothing more until it is upgraded. `docs/upgrades.md` lists the other changes that are safe.
+    /// a command applies nothing more until it is upgraded. `docs/types.md` lists the other changes that are safe.
     ///
     /// The leader of a `synod::Node` refuses a variant that a member doesn't know. It counts an `alias` for
     /// the name in `#[serde(rename(serialize = "…"))]` as a new variant. It misses a new variant in these

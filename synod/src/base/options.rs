@@ -82,7 +82,7 @@ pub struct NodeOptions {
     /// How often the leader lets all nodes compare their states. This finds applications that aren't deterministic, and costs as much as a
     /// snapshot. Default: an hour.
     pub compare_every: Duration,
-    /// The format of the application's data if this node bootstraps a cluster; see `docs/formats.md`. Default CBOR. Choose postcard if nodes
+    /// The format of the application's data if this node bootstraps a cluster; see `docs/types.md`. Default CBOR. Choose postcard if nodes
     /// of release 9fda05c will join.
     pub format: Format,
     /// Records every step of the node in this file, as lines of JSON. `docs/trace.md` describes them. The node waits for these

@@ -4,7 +4,7 @@ use synod_transport::rng::Rng;
 
 use super::schema::{Field, Fields, Name, Type, Value, Variant, set};
 
-/// The rows of "Changing your types" in `docs/upgrades.md`.
+/// The rows of "Changing your types" in `docs/types.md`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Change {
     AddVariant,

@@ -1,4 +1,4 @@
-//! Generated changes of generated types: a value is read without loss or refused, as "Changing your types" in `docs/upgrades.md` says.
+//! Generated changes of generated types: a value is read without loss or refused, as "Changing your types" in `docs/types.md` says.
 
 mod generator;
 mod schema;

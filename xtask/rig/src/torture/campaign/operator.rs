@@ -157,7 +157,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         self.remove(host, stops_first)
     }
 
-    /// `docs/upgrades.md`, "A rolling upgrade". The program stays the same.
+    /// `docs/upgrades.md`, "Upgrade a cluster". The program stays the same.
     fn upgrade(&mut self) -> Result<()> {
         let mut hosts = self.site.hosts();
         let members = self.repeat(Self::members)?;
