@@ -24,6 +24,7 @@
 mod cells;
 mod error;
 mod frames;
+mod growth;
 mod identity;
 #[doc(hidden)]
 pub mod internal;

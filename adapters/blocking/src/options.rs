@@ -13,7 +13,8 @@ pub struct Options {
     /// How many proposals and reads may be in progress, and how many more may be queued. Further calls fail as busy. At least 1.
     /// Default: 1024.
     pub max_requests: usize,
-    /// A node with a snapshot store takes a snapshot after this many log entries. Default: 100 000.
+    /// A node with a snapshot store takes a snapshot after this many log entries. If the last snapshot is longer than
+    /// `snapshot_after_bytes`, it also waits for one entry per 64 bytes of that snapshot. Default: 100 000.
     pub snapshot_after_entries: u64,
     /// A node also takes a snapshot after this many bytes of commands, or after as many as the last snapshot has, if that is more. Default: 64 MiB.
     pub snapshot_after_bytes: u64,

@@ -12,7 +12,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use synod_transport::host::internal::{Done, Markers, Next, Reason, Step, Task};
+use synod_transport::host::internal::{Done, Growth, Markers, Next, Reason, Step, Task};
 use synod_transport::host::{Host, HostError, encode_chunk};
 use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::machine::{Machine, Message, Outgoing};
@@ -27,7 +27,7 @@ use crate::chunk_sizes::ChunkSizes;
 use crate::early_chunks::EarlyChunks;
 use crate::error::{NodeError, SnapshotError};
 use crate::gate::Gated;
-use crate::options::{COST_BYTES, Options};
+use crate::options::Options;
 use crate::request::{Part, SnapshotReply, SnapshotRequest};
 use crate::status::{Stage, Storing};
 use crate::store_work::{Job, Outcome, Reusable, Store, StoreWork};
@@ -191,16 +191,9 @@ impl<T: Message> Transfers<T> {
         self.grown = (self.grown.0 + earlier.0 + commands, self.grown.1 + earlier.1 + bytes);
         let is_sending =
             self.is_needed || now < self.sent_until.plus(SENDING) && self.sent_until > Instant::ZERO;
-        let most = options.snapshot_after_bytes.max(self.newest_len);
-        let is_due = if is_sending {
-            self.grown.1 >= most.saturating_mul(4)
-        } else {
-            // The larger the last snapshot, the more commands are required. Otherwise, filling a large state with short commands would take
-            // quadratic time.
-            let is_large = self.newest_len > options.snapshot_after_bytes;
-            let least = if is_large { self.newest_len / COST_BYTES as u64 } else { 0 };
-            self.grown.0 >= options.snapshot_after_commands.max(least) || self.grown.1 >= most
-        };
+        let limit = Growth { commands: options.snapshot_after_commands, bytes: options.snapshot_after_bytes };
+        let grown = Growth { commands: self.grown.0, bytes: self.grown.1 };
+        let is_due = grown.is_due(limit, self.newest_len, is_sending);
         if is_due && !self.saving && self.work.is_some() {
             self.start(Reason::Due);
         }

@@ -1,5 +1,6 @@
 //! What only our drivers need. This may change in any release.
 
+pub use super::growth::Growth;
 pub use super::markers::{Done, Markers, Next, Reason, Step, Task, admit, admit_beside, marker};
 use super::{Host, HostError};
 use crate::ids::{LogIndex, Position, Term};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use synod_transport::host::internal::{
-    Done, Markers, Mismatch, Next, Reason, Step, admit, check_stores, last_applied, unsaved,
+    Done, Growth, Markers, Mismatch, Next, Reason, Step, admit, check_stores, last_applied, unsaved,
 };
 use synod_transport::host::saving::restore;
 use synod_transport::host::{Host, encode_chunk};
@@ -214,15 +214,11 @@ impl Snapshots {
         Ok((snapshot.len > 0).then_some((snapshot, stored)))
     }
 
-    /// Whether to take a snapshot. A peer that is receiving the last one would have to start again, so during a transfer only bytes count, and
-    /// four times as many are allowed.
     fn is_due(&self, options: &Options, is_needed: bool) -> bool {
-        let most_bytes = options.snapshot_after_bytes.max(self.newest.as_ref().map_or(0, |it| it.len));
-        if is_needed || self.last_sent.is_some_and(|at| at.elapsed() < SENDING) {
-            self.bytes_since >= most_bytes.saturating_mul(4)
-        } else {
-            self.entries_since >= options.snapshot_after_entries || self.bytes_since >= most_bytes
-        }
+        let limit = Growth { commands: options.snapshot_after_entries, bytes: options.snapshot_after_bytes };
+        let is_sending = is_needed || self.last_sent.is_some_and(|at| at.elapsed() < SENDING);
+        let grown = Growth { commands: self.entries_since, bytes: self.bytes_since };
+        grown.is_due(limit, self.newest.as_ref().map_or(0, |it| it.len), is_sending)
     }
 
     /// Takes a step. After an error, the log stays as it is, and the node tries again when the next snapshot is due.
@@ -304,4 +300,19 @@ impl Snapshots {
 pub(super) fn check_end(applied: LogIndex, log: &LogSummary) -> Result<(), NodeError> {
     let log = log.last().index;
     if log < applied { Err(NodeError::LogBehind { applied, log }) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_state_needs_more_entries_for_its_next_snapshot() {
+        let is_due = |len, entries_since| {
+            let newest = Some(SnapshotMeta { len, ..SnapshotMeta::default() });
+            Snapshots { newest, entries_since, ..Snapshots::default() }.is_due(&Options::default(), false)
+        };
+        assert!(is_due(64 << 20, 100_000));
+        assert!(!is_due(640_000_000, 9_999_999) && is_due(640_000_000, 10_000_000));
+    }
 }
