@@ -20,6 +20,9 @@ enum Kind {
     PersistsSometimes,
     InMemory,
     WithoutSnapshots,
+    Syncs,
+    SyncsWithoutWriting,
+    SyncsNoRestore,
     RepliesTwice,
     RepliesOncePerBatch,
     RepliesInHashOrder,
@@ -60,7 +63,7 @@ impl Counts {
 
     fn persist(&self) -> Result<(), StoreError> {
         match self.kind {
-            Kind::InMemory => Ok(()),
+            Kind::InMemory | Kind::SyncsWithoutWriting => Ok(()),
             Kind::PersistsSometimes if self.index.is_multiple_of(2) => Ok(()),
             _ => Ok(fs::write(&self.file, encode(self.index, &self.state()))?),
         }
@@ -110,6 +113,11 @@ impl Service for Counts {
         Ok(Box::new(move |out| out.write_all(encode(index, &counts.lock().unwrap()).as_bytes())))
     }
 
+    fn sync_as_snapshot(&mut self) -> Result<Option<LogIndex>, StoreError> {
+        let syncs = matches!(self.kind, Kind::Syncs | Kind::SyncsWithoutWriting | Kind::SyncsNoRestore);
+        Ok(syncs.then(|| self.applied()))
+    }
+
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), StoreError> {
         let (index, counts) = decode(&io::read_to_string(snapshot)?);
         if self.kind != Kind::Merges {
@@ -119,7 +127,7 @@ impl Service for Counts {
         if self.kind != Kind::RestoresWithoutTheIndex {
             self.index = index;
         }
-        self.persist()
+        if self.kind == Kind::SyncsNoRestore { Ok(()) } else { self.persist() }
     }
 }
 
@@ -134,8 +142,11 @@ fn run(kind: Kind) -> Result<Coverage, Violation> {
 
 #[test]
 fn correct_services_pass() {
-    for kind in [Kind::Persistent, Kind::PersistsSometimes, Kind::InMemory, Kind::WithoutSnapshots] {
-        let Coverage { snapshots, persistence, .. } = run(kind).unwrap();
+    for kind in
+        [Kind::Persistent, Kind::PersistsSometimes, Kind::InMemory, Kind::WithoutSnapshots, Kind::Syncs]
+    {
+        let Coverage { snapshots, persistence, syncs, .. } = run(kind).unwrap();
+        assert_eq!(syncs, kind == Kind::Syncs);
         assert_eq!((snapshots, persistence), (kind != Kind::WithoutSnapshots, kind != Kind::InMemory));
     }
 }
@@ -152,6 +163,8 @@ fn every_broken_service_fails_for_its_own_reason() {
         (Kind::CountsCommandsAsApplied, "after reopening"),
         (Kind::ReportsTheNextIndex, "the log ends"),
         (Kind::ReportsNothingApplied, "after reopening"),
+        (Kind::SyncsWithoutWriting, "synced commands"),
+        (Kind::SyncsNoRestore, "a synced restore"),
         (Kind::OmitsAKey, "the whole state"),
         (Kind::FreezesLate, "frozen"),
         (Kind::Merges, "replaces"),

@@ -10,6 +10,7 @@ use crate::common::{ABC, Address, World, assert_says, founders, others, run, sce
 scenarios!(
     markers_purge_the_log_and_outlast_a_power_loss_on_all_nodes,
     only_a_live_peer_gets_a_full_snapshot_and_both_sides_remove_it,
+    a_received_snapshot_stays_until_the_restored_database_is_durable,
     a_database_that_is_missing_or_old_is_refused_until_it_is_back,
     the_option_is_switched_on_and_off,
     without_a_store_for_markers_or_a_whole_sync_snapshots_stay_full,
@@ -78,6 +79,24 @@ async fn only_a_live_peer_gets_a_full_snapshot_and_both_sides_remove_it(world: &
     let image = cut_power(world, away);
     world.open_on(away, image, Start::Join).await.unwrap();
     world.verify(&ABC).await;
+}
+
+async fn a_received_snapshot_stays_until_the_restored_database_is_durable(world: &mut World) {
+    let leader = cluster(world, &ABC).await;
+    world.verify(&ABC).await;
+    let away = others(leader)[0];
+    // After these two snapshots, the receiver has no command to apply, neither before nor after the transfer.
+    world.node(away).snapshot().await.unwrap();
+    let image = cut_power(world, away);
+    world.write(leader, 40).await;
+    world.node(leader).snapshot().await.unwrap();
+    world.open_on(away, Image { skips_syncs: true, ..image }, Start::Join).await.unwrap();
+    world.verify(&[away]).await;
+    pass(if world.is_blocking { 200 } else { 20_000 }).await;
+    let image = cut_power(world, away);
+    world.open_on(away, Image { skips_syncs: false, ..image }, Start::Join).await.unwrap();
+    world.verify(&ABC).await;
+    until_marker(world, away, true).await;
 }
 
 async fn a_database_that_is_missing_or_old_is_refused_until_it_is_back(world: &mut World) {

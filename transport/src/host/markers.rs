@@ -6,7 +6,7 @@
 //! | a marker | a full snapshot | a live peer needs one, or the service no longer syncs |
 //! | a full snapshot | a marker | no peer needs it any more |
 //!
-//! A marker needs a sync of every command that the service was given. Without that, a due snapshot is a full one.
+//! A marker needs a sync of every command that the service has. Without that, a due snapshot is a full one.
 //!
 //! The protocol hears of a marker as of any snapshot, and purges its log. It may also try to send the marker,
 //! but the [`Host`] drops that message, and the protocol repeats it until there is a full snapshot.
@@ -97,6 +97,8 @@ impl Step {
         if self != Self::Mark {
             return Ok(service.snapshot().map(|frozen| self.writing(frozen)));
         }
+        // A restore or an earlier process may have given it later commands.
+        let last_command = last_command.max(service.applied());
         match service.sync_as_snapshot() {
             Err(error @ StoreError::Fatal(_)) => Err(error),
             synced => Ok(synced.map(|synced| marking(synced.filter(|it| *it >= last_command)))),

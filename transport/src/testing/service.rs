@@ -42,6 +42,8 @@ pub struct Coverage {
     pub snapshots: bool,
     /// The service kept some commands when it was reopened.
     pub persistence: bool,
+    /// The service [is its own snapshot](Service::sync_as_snapshot).
+    pub syncs: bool,
 }
 
 /// Runs the suite.
@@ -70,17 +72,19 @@ pub fn check<V: Service, E: Display, C: Into<Bytes>, T: PartialEq + Debug>(
     rule("replicas are deterministic", it.in_batches(1))?;
     rule("batching changes nothing", it.in_batches(7).and_then(|()| it.in_batches(ALL)))?;
     let persistence = rule("`applied` matches the state after reopening", it.restarts())?;
+    let syncs = rule("synced commands survive reopening", it.syncs(None))?;
     let Some(snapshot) = rule("a snapshot can be written", it.snapshot(HALF))? else {
-        return Ok(Coverage { snapshots: false, persistence });
+        return Ok(Coverage { snapshots: false, persistence, syncs });
     };
     rule("a snapshot has the whole state", it.restore(&snapshot, 0..0, false))?;
     for before in [0..RUN, ALL - RUN..ALL] {
         rule("a restore replaces the state", it.restore(&snapshot, before, false))?;
     }
     rule("`applied` matches the state after a restore", it.restore(&snapshot, 0..RUN, true))?;
+    rule("a synced restore survives reopening", it.syncs(Some(&snapshot)))?;
     let late = it.snapshot(ALL).and_then(|late| it.restore(&late.ok_or("no second snapshot")?, 0..0, false));
     rule("later commands don't change a frozen snapshot", late)?;
-    Ok(Coverage { snapshots: true, persistence })
+    Ok(Coverage { snapshots: true, persistence, syncs })
 }
 
 /// The first index of each run of commands, and the distance between its indexes. A service doesn't see blank
@@ -134,6 +138,19 @@ impl<V: Service, T: PartialEq + Debug> Suite<'_, V, T> {
             (service, kept) = self.reopen(service, &directory, count)?;
         }
         Ok(kept > 0)
+    }
+
+    /// Syncs a replica that has `HALF` commands, from the log or from the snapshot. Returns whether the service syncs.
+    fn syncs(&self, snapshot: Option<&MemSnapshotStore>) -> Outcome<bool> {
+        let (directory, mut service) = self.create()?;
+        match snapshot {
+            Some(snapshot) => saving::restore(&mut service, LogIndex::ZERO, snapshot).map(drop)?,
+            None => self.advance(&mut service, 0..HALF)?,
+        }
+        let Some(synced) = service.sync_as_snapshot()? else { return Ok(false) };
+        let applied = self.reopen(service, &directory, HALF)?.0.applied();
+        let lost = format_args!("`sync_as_snapshot` has returned {synced:?}, but `applied` is {applied:?}");
+        ensure(synced <= applied, lost).map(|()| true)
     }
 
     /// Freezes the state after `HALF` commands, and writes it out after `count` commands.

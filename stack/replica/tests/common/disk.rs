@@ -37,6 +37,8 @@ pub(crate) struct Image {
     pub(crate) synced: Option<(LogIndex, Vec<u64>)>,
     /// Whether a sync leaves out the last command.
     pub(crate) syncs_late: bool,
+    /// Whether a sync makes nothing durable, and says so.
+    pub(crate) skips_syncs: bool,
     pub(crate) refuses_markers: bool,
     pub(crate) free_bytes: Option<u64>,
     /// How many full snapshots were installed.
@@ -250,6 +252,9 @@ impl Service for Journal {
             return Ok(None);
         }
         let mut image = self.0.write()?;
+        if image.skips_syncs {
+            return Ok(image.synced.as_ref().map(|it| it.0));
+        }
         image.synced = Some(image.state.clone());
         Ok(Some(if image.syncs_late { image.state.0.previous() } else { image.state.0 }))
     }
