@@ -2,6 +2,7 @@
 
 mod peer_omnipaxos;
 mod peer_raft_rs;
+mod raw_nodes;
 pub mod suite;
 
 use anyhow::Result;
@@ -13,6 +14,7 @@ use synod_raft::Raft;
 
 use peer_omnipaxos::Omnipaxos;
 use peer_raft_rs::RaftRs;
+use raw_nodes::RawNodes;
 
 /// Starts a cluster and elects its leader, given the bytes of a command and the number of commands in flight.
 type Start = fn(usize, u64) -> Result<Box<dyn Cluster>>;
@@ -21,8 +23,10 @@ type Start = fn(usize, u64) -> Result<Box<dyn Cluster>>;
 const CONTENDERS: &[(&str, &str, Start)] = &[
     ("raft-single", "synod-raft, a call per command", |bytes, _| ours::<Raft>(bytes, PerCommand)),
     ("raft-batched", "synod-raft, a call per batch", |bytes, _| ours::<Raft>(bytes, PerBatch)),
+    ("raft-raw", "synod-raft, RawNode", |bytes, _| Ok(Box::new(RawNodes::<Raft>::new(bytes)?))),
     ("paxos-single", "synod-paxos, a call per command", |bytes, _| ours::<MultiPaxos>(bytes, PerCommand)),
     ("paxos-batched", "synod-paxos, a call per batch", |bytes, _| ours::<MultiPaxos>(bytes, PerBatch)),
+    ("paxos-raw", "synod-paxos, RawNode", |bytes, _| Ok(Box::new(RawNodes::<MultiPaxos>::new(bytes)?))),
     // Unlike its default, messages have up to 1 MiB.
     ("raft-rs-default", "raft-rs 0.7, default", |bytes, _| Ok(Box::new(RaftRs::new(false, bytes)?))),
     ("raft-rs-batch-append", "raft-rs 0.7, batch_append", |bytes, _| Ok(Box::new(RaftRs::new(true, bytes)?))),
