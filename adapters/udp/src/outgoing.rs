@@ -133,6 +133,12 @@ impl Queues {
         let Shared { options, keys, peers, .. } = &*self.shared;
         let _transfer = self.transfers.start(class).await?;
         let address = peers.get(to).ok_or(io::ErrorKind::NotFound)?;
+        // Encrypt first, because that time would otherwise count towards the receiver's timeout for the handshake.
+        let (key, is_encrypted, mut bytes) = (keys.signing(), keys.encrypts(), Vec::new());
+        if is_encrypted {
+            key.encrypt(stream::FRAME, &frame, &mut bytes)?;
+        }
+        let frame = if is_encrypted { bytes.into() } else { frame.join() };
         let connect = async {
             let mut stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
@@ -140,11 +146,6 @@ impl Queues {
             io::Result::Ok((stream, challenge))
         };
         let (mut stream, challenge) = timeout(options.handshake_timeout, connect).await??;
-        let (key, is_encrypted, mut bytes) = (keys.signing(), keys.encrypts(), Vec::new());
-        if is_encrypted {
-            key.encrypt(stream::FRAME, &frame, &mut bytes)?;
-        }
-        let frame = if is_encrypted { bytes.into() } else { frame.join() };
         let (port, len) = (options.listen.port(), u32::try_from(frame.len()).map_err(io::Error::other)?);
         let header = Header { from: options.id, class, port, len, is_encrypted };
         let sending = stream::send(&mut stream, &key, options.cluster, challenge, &header, &frame);
