@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use futures_util::future::join_all;
 use rslock::LockManager;
 use synod_benches::figure::Row;
 use synod_benches::runner::{print, summarize};
@@ -69,6 +70,10 @@ async fn main() -> Result<()> {
             tokio::spawn(take_turns(database.name(), database.locks().await?, peer.cloned(), rounds, names))
                 .await??;
         }
+        for names in [2, 100] {
+            let (locks, rounds) = (database.locks().await?, rounds / 5 / names + 3);
+            tokio::spawn(take_several(database.name(), locks, peer.cloned(), rounds, names)).await??;
+        }
         let row = |bench| Row::new(bench, database.name());
         print(&[row("one lock, 200 waiters").figure("grants", contend(&database, time).await?, "1/s")])?;
         print(&[row("2000 locks at once").figure("time", at_once(&database).await?, "ms")])?;
@@ -99,6 +104,33 @@ async fn take_turns(
         if let Some(peer) = &peer {
             let begun = Instant::now();
             peer.unlock(&peer.lock(lock.as_str(), TTL).await?).await;
+            figures.push(figure("rslock 0.10", begun.elapsed()));
+        }
+    }
+    print(&summarize(&figures))
+}
+
+/// Takes several locks and releases them. rslock has no call for that, so it gets the same steps: lock in order, and release at once.
+async fn take_several(
+    name: &str,
+    ours: Locks,
+    peer: Option<LockManager>,
+    rounds: u32,
+    names: u32,
+) -> Result<()> {
+    let (table, mut figures) = (Row::table("several locks").with("names", names.into()), Vec::new());
+    let figure = |name, time: Duration| table.of(name).figure("median", time.as_secs_f64() * 1e6, "µs");
+    let names = Vec::from_iter((0..names).map(|number| format!("account/{number:03}")));
+    for _ in 0..rounds {
+        let begun = Instant::now();
+        ours.run_all(&names, async |_| ()).await?;
+        figures.push(figure(name, begun.elapsed()));
+        if let Some(peer) = &peer {
+            let (begun, mut held) = (Instant::now(), Vec::new());
+            for name in &names {
+                held.push(peer.lock(name.as_str(), TTL).await?);
+            }
+            join_all(held.iter().map(|lock| peer.unlock(lock))).await;
             figures.push(figure("rslock 0.10", begun.elapsed()));
         }
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod::lease::table::{MAX_ITEM, Refused};
-use synod::lock_store::{LockStore, Stored, conformance};
+use synod::lock_store::{LockStore, Stored, Subkeys, conformance};
 use synod::{LockError, Locks};
 use tokio::time::{Instant, timeout};
 
@@ -333,4 +333,66 @@ async fn an_idle_standby_takes_over_within_a_second() {
         leader.release().await;
         timeout(Duration::from_secs(1), waiting).await.unwrap().unwrap().release().await;
     }
+}
+
+/// All keys are split. Each call for the subkeys of [`KEY`] waits for a permit.
+#[derive(Clone)]
+struct Split {
+    /// Only the store of the subkeys has this.
+    key: Option<u8>,
+    memory: Memory,
+    gate: Arc<tokio::sync::Semaphore>,
+}
+
+#[async_trait::async_trait]
+impl LockStore for Split {
+    async fn read(&self, key: u8) -> Result<Stored, LockError> {
+        match self.key {
+            None => return Ok(Stored::new(Some(vec![2]), Duration::ZERO, NOW)),
+            Some(KEY) => drop(self.gate.acquire().await.unwrap()),
+            Some(_) => {}
+        }
+        self.memory.read(key).await
+    }
+
+    async fn compare_and_swap(&self, key: u8, read: &Stored, value: &[u8]) -> Result<bool, LockError> {
+        self.memory.compare_and_swap(key, read, value).await
+    }
+
+    fn subkeys(&self, key: u8) -> Option<Arc<dyn Subkeys>> {
+        Some(Arc::new(Self { key: Some(key), memory: Memory::default(), gate: Arc::clone(&self.gate) }))
+    }
+}
+
+#[async_trait::async_trait]
+impl Subkeys for Split {
+    async fn create(&self, _: u8, _: &Stored, _: &[u8], _: &[(u8, Vec<u8>)]) -> Result<bool, LockError> {
+        unreachable!("the key is split")
+    }
+
+    async fn read_all(&self) -> Result<Vec<Stored>, LockError> {
+        unreachable!("nothing is listed")
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_1024_acquisitions_are_under_way_in_all_subkeys_but_renewals_pass() {
+    let (gate, moment) = (Arc::new(tokio::sync::Semaphore::new(0)), Duration::from_millis(100));
+    let locks =
+        Locks::on(Split { key: None, memory: Memory::default(), gate: Arc::clone(&gate) }).with_ttl(LONG);
+    let mut stuck = tokio::task::JoinSet::new();
+    let mut add_stuck = async |count| {
+        for locks in std::iter::repeat_n(locks.clone(), count) {
+            stuck.spawn(async move { locks.try_lock("a").await });
+        }
+        timeout(moment, stuck.join_next()).await.unwrap_err();
+    };
+    add_stuck(1023).await;
+    let lock = timeout(moment, locks.try_lock("b")).await.unwrap().unwrap();
+    add_stuck(1).await;
+    let mut delayed = std::pin::pin!(locks.try_lock("c"));
+    timeout(moment, &mut delayed).await.unwrap_err();
+    timeout(moment, lock.renew()).await.unwrap().unwrap();
+    gate.add_permits(1);
+    delayed.await.unwrap();
 }
