@@ -11,7 +11,7 @@ use axum::{Router, extract::State, routing::post};
 use clap::Parser;
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use synod_composed::{log::SqliteLog, network, state::Kv};
-use synod_replica::{Authentication, Options, Replica, Start, log::ThreadedLog};
+use synod_replica::{Authentication, CallError, Options, Replica, Start, log::ThreadedLog};
 use synod_transport::ids::ClusterId;
 use tokio::net::TcpListener;
 
@@ -83,9 +83,17 @@ async fn main() -> Result<()> {
     let routes = Router::new().route("/replica", post(receive)).merge(api::routes());
     tokio::select! {
         served = axum::serve(listener, routes.with_state(replica.clone())) => Ok(served?),
-        error = replica.failed() => Err(error.into()),
+        error @ CallError::Failed(_) = replica.failed() => Err(error.into()),
+        stopped = stop_on_interrupt(&replica) => stopped,
         Err(error) = serve_admin(args.admin_port, replica.clone()) => Err(error),
     }
+}
+
+/// The server goes on meanwhile, because a leader needs it to hand over.
+async fn stop_on_interrupt(replica: &Replica<Kv>) -> Result<()> {
+    tokio::signal::ctrl_c().await?;
+    replica.stop().await;
+    Ok(())
 }
 
 fn authentication(args: &Args) -> Result<Authentication> {

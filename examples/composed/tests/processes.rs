@@ -46,6 +46,17 @@ mod script {
 
     #[synod_slow::slow]
     #[test]
+    fn an_interrupt_stops_a_node_without_an_error() -> Result<()> {
+        let mut it = Nodes::new("")?;
+        it.start(0, "--create")?;
+        it.write(0, 1)?;
+        let mut node = it.cluster.take(0)?;
+        node.signal(synod_kit::Signal::INT)?;
+        node.finish()
+    }
+
+    #[synod_slow::slow]
+    #[test]
     fn one_command_runs_three_processes_and_stops_them() -> Result<()> {
         for protocol in ["", "--paxos"] {
             let mut it = Nodes::new(protocol)?;
