@@ -1,8 +1,10 @@
 //! Shortens SQLite's write-ahead log at the moments when its automatic checkpoint would come too late.
 
 use std::fs;
+use std::time::Duration;
 
 use super::Database;
+use super::connection::BUSY_TIMEOUT;
 use crate::error::Error;
 use crate::growth::PAGE_BYTES;
 use crate::limits::Limits;
@@ -24,6 +26,14 @@ impl Database {
         self.try_truncate_log().map(drop)
     }
 
+    /// The same without waiting for readers. One long reader would otherwise delay every command.
+    fn truncate_log_at_once(&self) -> Result<(), Error> {
+        self.tx.connection.busy_timeout(Duration::ZERO)?;
+        let truncated = self.truncate_log();
+        self.tx.connection.busy_timeout(BUSY_TIMEOUT)?;
+        truncated
+    }
+
     /// Returns whether the readers have allowed it.
     pub(super) fn try_truncate_log(&self) -> Result<bool, Error> {
         let is_busy: bool =
@@ -37,7 +47,7 @@ impl Database {
     pub(super) fn settle_log(&self) {
         self.attempt(|| {
             if self.is_log_long()? {
-                self.truncate_log()
+                self.truncate_log_at_once()
             } else if self.owes_more_than_credit()? {
                 self.checkpoint().map(drop)
             } else {

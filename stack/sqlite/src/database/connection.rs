@@ -14,7 +14,7 @@ use crate::rules::Rules;
 const CACHED_STATEMENTS: usize = 64;
 /// How long to wait for the write lock, which only another program can hold. It is short because a stalled replica retries anyway, and hands
 /// over its leadership meanwhile.
-const BUSY_TIMEOUT: Duration = Duration::from_millis(100);
+pub(super) const BUSY_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl Database {
     /// With `NORMAL`, a commit doesn't sync. A checkpoint does, which keeps the file consistent after a power loss. `OFF` wouldn't.

@@ -11,9 +11,11 @@ use synod_sqlite::rusqlite::Connection;
 use super::running::leave_behind;
 use super::site::{Case, Site, Stored};
 use crate::groups::until;
+use crate::support::script;
 
 in_each_case!(
     a_marker_follows_the_sync_also_while_a_reader_blocks_checkpoints,
+    large_commands_do_not_wait_for_a_reader,
     a_failed_sync_stores_no_marker,
     a_node_that_is_killed_during_a_restore_finishes_it_alone,
 );
@@ -110,7 +112,7 @@ async fn a_marker_follows_the_sync_also_while_a_reader_blocks_checkpoints(case: 
     std::fs::write(site.root.join(COMMITTED), "").unwrap();
     let mark = async |megabytes| {
         site.insert(megabytes).await;
-        site.client().await.call(&crate::support::script(&["INSERT INTO t (v) VALUES (1)"])).await.unwrap();
+        site.client().await.call(&script(&["INSERT INTO t (v) VALUES (1)"])).await.unwrap();
         site.digest().await;
         site.root.join(COMMITTED).metadata().unwrap();
         site.admin().snapshot(site.id(0)).await.unwrap();
@@ -126,6 +128,32 @@ async fn a_marker_follows_the_sync_also_while_a_reader_blocks_checkpoints(case: 
     mark(1).await;
     site.start(1).await;
     site.has_only_markers().await;
+    site.stop_all().await;
+}
+
+async fn large_commands_do_not_wait_for_a_reader(case: Case) {
+    let Some(mut site) = child(case) else {
+        let (output, trace) = trace(&Site::new(case), &["--seccomp-bpf", "-e", "trace=/nanosleep"]);
+        assert_passed(&output);
+        // SQLite's busy handler sleeps for 1, 2, 5, 10 and then 15 ms.
+        assert_eq!(trace.matches("tv_nsec=15000000}").count(), 0);
+        return;
+    };
+    site.start(0).await;
+    site.insert(1).await;
+    let (directory, client) = (site.database(0).unwrap(), site.client().await);
+    let insert = async |count| {
+        for _ in 0..count {
+            client.call(&script(&["INSERT INTO t (v) VALUES (randomblob(500000))"])).await.unwrap();
+        }
+        site.digest().await;
+        directory.join(LOG).metadata().unwrap().len()
+    };
+    let reader = Connection::open(directory.join(DATABASE)).unwrap();
+    reader.execute_batch("BEGIN; SELECT count(*) FROM t").unwrap();
+    assert!(insert(24).await > 12_000_000);
+    drop(reader);
+    assert!(insert(2).await < 9_000_000);
     site.stop_all().await;
 }
 
