@@ -23,6 +23,7 @@
 
 mod cells;
 mod error;
+mod export;
 mod frames;
 mod growth;
 mod identity;
@@ -33,7 +34,9 @@ mod offered;
 mod outgoing;
 mod receivers;
 mod recording;
+mod room;
 pub mod saving;
+mod snapshot_step;
 mod steps;
 mod verdict;
 

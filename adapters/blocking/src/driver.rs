@@ -234,7 +234,7 @@ impl<M: Machine + 'static, S: LogStore, N: Transport + Inbound, V: Service> Driv
                     self.callers.add_read(self.last_tag, deadline, read);
                     self.host.read(self.now(), self.last_tag)?;
                 }
-                Request::Snapshot(reply) => self.snapshots.callers.push(reply),
+                Request::Snapshot(reply) => self.snapshots.callers.push((self.host.applied(), reply)),
             }
         }
         Ok(true)

@@ -96,7 +96,8 @@ impl<V: Service + Send + 'static> Node<V> {
         }
     }
 
-    /// Takes a snapshot unless the latest one has all applied entries, and returns the last entry in it.
+    /// Takes a snapshot unless the latest one has all applied entries, and returns the last entry in it. The call waits while a
+    /// transfer to or from this node advances, because that transfer would begin again.
     ///
     /// # Errors
     /// [`CallError::Snapshot`] if that fails, and [`CallError::Unsupported`] without a snapshot store.

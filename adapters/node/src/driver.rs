@@ -29,7 +29,7 @@ use core::task::{Context, Poll};
 use core::time::Duration;
 
 use bytes::Bytes;
-use synod_transport::host::internal::{Mismatch, accepts_copy, check_stores, last_applied, unsaved};
+use synod_transport::host::internal::{Mismatch, Reserve, accepts_copy, check_stores, last_applied, unsaved};
 use synod_transport::host::{Host, HostError};
 use synod_transport::ids::{LogIndex, NodeId, Position, Tag, Term};
 use synod_transport::log::Entry;
@@ -238,6 +238,12 @@ where
         self.snapshots.set_reusable(Box::new(bytes));
     }
 
+    /// Says that the snapshot store's free bytes exclude a reserve. Call it after [`with_snapshots`](Self::with_snapshots).
+    #[doc(hidden)]
+    pub fn use_reserve_of_store(&mut self) {
+        self.snapshots.markers.reserve = Reserve::OfStore;
+    }
+
     /// Runs the node until it is stopped, its last handle is dropped, or it fails. Every caller has an answer by then. Needs
     /// a tokio runtime with its timer enabled.
     ///
@@ -258,6 +264,7 @@ where
     async fn run_to_end(&mut self) -> Result<(), NodeError> {
         let outcome = self.run_rounds().await;
         self.elections.end_turn();
+        self.snapshots.markers.cancel_export();
         // If the node has lost entries, record that durably before answering any caller, because a caller may then end the process.
         let stored = poll_fn(|cx| self.host.poll_store_verdict(cx)).await;
         let outcome = stored.map_err(NodeError::VerdictNotStored).and(outcome);
@@ -494,7 +501,7 @@ where
             status.counters = self.counters;
             let cause = self.stall.as_deref().and_then(Stall::failure);
             status.stalled = cause.or(self.watchdog.verdict.as_ref()).cloned();
-            let refusal = self.snapshots.markers.refusal().map(ToString::to_string);
+            let refusal = self.snapshots.markers.refusal().map(|it| it.to_string());
             status.snapshot_failure = refusal.or_else(|| self.snapshots.failure.clone());
             status.storing = self.snapshots.storing();
             if let Some(error) = failed {

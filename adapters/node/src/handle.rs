@@ -14,7 +14,7 @@ use crate::error::{ProposeError, ReadError, SnapshotError};
 use crate::gate::Gated;
 use crate::options::Options;
 use crate::queue::{self, queue};
-use crate::request::{self, Consistency, Part, Read, SnapshotRequest};
+use crate::request::{self, Consistency, Read, SnapshotRequest, StoreCall};
 use crate::status::Status;
 use crate::sync::{mpsc, oneshot};
 
@@ -235,15 +235,17 @@ impl<V> Handle<V> {
     /// and not while the state is written. The protocol may then remove old entries from the log. See
     /// [`Driver::with_snapshots`](crate::Driver::with_snapshots).
     ///
+    /// While this node sends or receives a snapshot and that transfer advances, the call waits, because the transfer would begin again.
+    ///
     /// # Errors
     /// See [`SnapshotError`].
     pub async fn snapshot(&self) -> Result<SnapshotMeta, SnapshotError> {
-        self.ask_store(None).await
+        self.ask_store(StoreCall::Snapshot).await
     }
 
-    pub(crate) async fn ask_store(&self, part: Option<Part>) -> Result<SnapshotMeta, SnapshotError> {
+    pub(crate) async fn ask_store(&self, call: StoreCall) -> Result<SnapshotMeta, SnapshotError> {
         let (to, reply) = oneshot::channel();
-        let sent = self.snapshots.send(Box::new((part, to))).await;
+        let sent = self.snapshots.send(Box::new((call, to))).await;
         if sent.is_err() {
             return Err(SnapshotError::Stopped);
         }

@@ -26,8 +26,17 @@ pub enum Consistency {
 /// Where to send the result of a request for a snapshot.
 pub(crate) type SnapshotReply = oneshot::Sender<Result<SnapshotMeta, SnapshotError>>;
 
-/// A request to take a snapshot, or to store this part of one. It is boxed, because even an empty channel has room for 32.
-pub(crate) type SnapshotRequest = Box<(Option<Part>, SnapshotReply)>;
+/// It is boxed, because even an empty channel has room for 32.
+pub(crate) type SnapshotRequest = Box<(StoreCall, SnapshotReply)>;
+
+pub(crate) enum StoreCall {
+    /// Takes a snapshot once no transfer advances.
+    Snapshot,
+    /// Takes one even if a transfer must then begin again.
+    UrgentSnapshot,
+    /// Stores this part of one.
+    Install(Part),
+}
 
 /// A part of another replica's state.
 #[derive(Clone, Debug)]

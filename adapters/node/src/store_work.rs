@@ -1,7 +1,7 @@
 //! What the snapshot store does on a thread of its own.
 
 use bytes::Bytes;
-use synod_transport::host::internal::{Done, Task, admit_beside};
+use synod_transport::host::internal::{Admission, Done, Guard, Task};
 use synod_transport::store::StoreError;
 use synod_transport::store::snapshot::{Chunk, SnapshotMeta, SnapshotStore, receive};
 
@@ -18,8 +18,7 @@ pub(crate) struct StoreWork {
     /// Missing while the service is being restored from it.
     pub(crate) store: Option<Store>,
     pub(crate) job: Option<Job>,
-    /// How many times a received snapshot must fit on the disk.
-    pub(crate) copies: u64,
+    pub(crate) admission: Admission,
     pub(crate) reusable: Option<Reusable>,
     pub(crate) outcome: Option<Outcome>,
 }
@@ -34,7 +33,9 @@ pub(crate) enum Job {
     /// The same for a part that a caller has fetched. The protocol learns only of the whole snapshot.
     Install(Chunk, Part, SnapshotReply),
     /// Takes a step towards a snapshot, of which only the position and the configuration are known.
-    Save(SnapshotMeta, Task),
+    Save(SnapshotMeta, Task, Guard),
+    /// Measures the free space.
+    FreeBytes,
 }
 
 pub(crate) enum Outcome {
@@ -48,6 +49,7 @@ pub(crate) enum Outcome {
     /// A part that a caller has fetched, but not the last one, is stored or doesn't fit.
     Fetched(Option<StoreError>),
     Done(Result<Done, StoreError>),
+    FreeBytes(Option<u64>),
 }
 
 impl Work for StoreWork {
@@ -64,7 +66,9 @@ impl Work for StoreWork {
             Job::Receive(chunk, bytes) => {
                 // After an error, the transfer begins again.
                 let snapshot = chunk.snapshot.clone();
-                match admit_beside(store.as_mut(), &chunk, self.copies, reusable)
+                match self
+                    .admission
+                    .check(store.as_mut(), &chunk, reusable)
                     .and_then(|()| receive(store.as_mut(), chunk, &bytes))
                 {
                     Err(why @ StoreError::Stalled(_)) => Outcome::Refused(snapshot, why),
@@ -74,7 +78,9 @@ impl Work for StoreWork {
             Job::Install(chunk, Part { bytes, total, offset, .. }, caller) => {
                 let snapshot = chunk.snapshot.clone();
                 let announced = Chunk { snapshot: SnapshotMeta { len: total, ..snapshot.clone() }, offset };
-                let stored = admit_beside(store.as_mut(), &announced, self.copies, reusable)
+                let stored = self
+                    .admission
+                    .check(store.as_mut(), &announced, reusable)
                     .and_then(|()| receive(store.as_mut(), chunk, &bytes));
                 // The caller may have gone.
                 drop(caller.send(stored.clone().map(|_| snapshot.clone()).map_err(SnapshotError::Failed)));
@@ -85,7 +91,8 @@ impl Work for StoreWork {
                     Err(_) => return unless_fatal(stored).map(drop),
                 }
             }
-            Job::Save(snapshot, task) => Outcome::Done(task(store.as_mut(), snapshot)),
+            Job::Save(snapshot, task, guard) => Outcome::Done(task(store.as_mut(), snapshot, guard)),
+            Job::FreeBytes => Outcome::FreeBytes(store.free_bytes()),
         });
         Ok(())
     }

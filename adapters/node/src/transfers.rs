@@ -12,7 +12,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use synod_transport::host::internal::{Done, Growth, Markers, Next, Reason, Step, Task};
+use synod_transport::host::internal::{Admission, Done, Growth, Markers, Next, Reason, Step, Task};
 use synod_transport::host::{Host, HostError, encode_chunk};
 use synod_transport::ids::{LogIndex, NodeId, Position};
 use synod_transport::machine::{Machine, Message, Outgoing};
@@ -28,13 +28,10 @@ use crate::early_chunks::EarlyChunks;
 use crate::error::{NodeError, SnapshotError};
 use crate::gate::Gated;
 use crate::options::Options;
-use crate::request::{Part, SnapshotReply, SnapshotRequest};
+use crate::request::{Part, SnapshotReply, SnapshotRequest, StoreCall};
 use crate::status::{Stage, Storing};
 use crate::store_work::{Job, Outcome, Reusable, Store, StoreWork};
 use crate::workers::Workers;
-
-/// A peer that has asked for a part of a snapshot within this time still needs the rest.
-const SENDING: Duration = Duration::from_secs(5);
 
 /// How far a node may run ahead of `max_snapshot_rate`. Timers are coarse, so sleeping before every single part would keep it below that rate.
 const AHEAD: Duration = Duration::from_millis(20);
@@ -56,18 +53,20 @@ pub(crate) struct Transfers<T> {
     pub(crate) markers: Markers,
     /// What a node with markers is doing for a transfer.
     stage: Option<Stage>,
-    /// See [`Markers::is_needed`].
-    is_needed: bool,
+    /// Whether a node with markers [holds back its log](Markers::holds_log).
+    is_sending: bool,
     /// Whether a snapshot is being taken, and who has asked for it.
     saving: bool,
-    caller: Option<SnapshotReply>,
+    callers: Vec<SnapshotReply>,
+    /// Those who wait for the next one, each with the entry that it must include, and whether it may end a transfer.
+    waiting: Vec<(LogIndex, SnapshotReply)>,
+    is_urgent: bool,
     /// The service's position at the start, if the log ended before it. Neither the term nor the members at that position are known.
     pub(crate) beyond_log: Option<Position>,
     /// Why the latest snapshot wasn't taken.
     pub(crate) failure: Option<String>,
-    /// How many commands and bytes the service has applied since the last snapshot, and how long that one is.
+    /// How many commands and bytes the service has applied since the last snapshot.
     grown: (u64, u64),
-    newest_len: u64,
     /// The same from before the start. It counts once a command shows that the log agrees with the state.
     pub(crate) grown_earlier: (u64, u64),
     /// The rate limiter's clock: when the parts sent so far would have finished at `max_snapshot_rate`.
@@ -82,7 +81,7 @@ impl<T: Message> Transfers<T> {
                 Background::new(StoreWork {
                     store: Some(store),
                     job: None,
-                    copies: 0,
+                    admission: Admission::default(),
                     reusable: None,
                     outcome: None,
                 })
@@ -95,13 +94,14 @@ impl<T: Message> Transfers<T> {
             step: None,
             markers: Markers::default(),
             stage: None,
-            is_needed: false,
+            is_sending: false,
             saving: false,
-            caller: None,
+            callers: Vec::new(),
+            waiting: Vec::new(),
+            is_urgent: false,
             beyond_log: None,
             failure: None,
             grown: (0, 0),
-            newest_len: 0,
             grown_earlier: (0, 0),
             sent_until: Instant::ZERO,
         }
@@ -138,19 +138,19 @@ impl<T: Message> Transfers<T> {
         }
     }
 
-    /// Accepts the next request for a snapshot, once the last one is done.
+    /// Accepts the next request for a snapshot, once the last one is done. An export is no reason to leave it unread.
     pub(crate) fn take_caller<M: Machine>(
         &mut self,
         host: &Host<M, impl LogStore>,
         cx: &mut Context<'_>,
         callers: &mut Gated<SnapshotRequest>,
     ) -> bool {
-        if self.saving {
+        if self.saving && !self.markers.is_exporting() {
             return false;
         }
         let Poll::Ready(Some(request)) = callers.poll_recv(cx) else { return false };
-        let (part, caller) = *request;
-        if let Some(part) = part {
+        let (call, caller) = *request;
+        if let StoreCall::Install(part) = call {
             match describe(host, &part).filter(|_| self.work.is_some()) {
                 Some(chunk) => self.jobs.push_back(Job::Install(chunk, part, caller)),
                 // The caller may have gone.
@@ -160,7 +160,34 @@ impl<T: Message> Transfers<T> {
             }
             return true;
         }
-        self.caller = Some(caller);
+        if matches!(call, StoreCall::UrgentSnapshot) {
+            self.is_urgent = true;
+            self.markers.cancel_export();
+        }
+        self.waiting.retain(|(_, it)| !it.is_closed());
+        self.waiting.push((host.applied(), caller));
+        true
+    }
+
+    /// Starts the snapshot that callers wait for, unless a transfer comes first. Returns whether any waits no longer.
+    pub(crate) fn serve_callers<M: Machine>(&mut self, host: &Host<M, impl LogStore>, now: Instant) -> bool {
+        if self.waiting.is_empty() || self.saving {
+            return false;
+        }
+        if !self.is_urgent && now < self.markers.requests_wait_until(host) {
+            let Some(latest) = self.markers.latest().filter(|_| !self.behind) else { return false };
+            let served = Vec::from_iter(self.waiting.extract_if(.., |(index, _)| *index <= latest.at.index));
+            if served.is_empty() {
+                return false;
+            }
+            self.reports.push_back((latest.clone(), latest.len));
+            for (_, caller) in served {
+                // The caller may have gone.
+                drop(caller.send(Ok(latest.clone())));
+            }
+            return true;
+        }
+        (self.callers, self.is_urgent) = (self.waiting.drain(..).map(|it| it.1).collect(), false);
         self.start(Reason::Requested);
         if self.step.is_none() {
             self.answer(Err(StoreError::Misuse("this node has no snapshot store")));
@@ -180,20 +207,23 @@ impl<T: Message> Transfers<T> {
         (self.grown, self.grown_earlier) = ((0, 0), (0, 0));
     }
 
-    /// Counts applied commands and bytes, and starts a snapshot once there are enough. A peer that is still receiving the last snapshot would have to
-    /// start again, so during a transfer only bytes count, and four times as many are allowed.
-    pub(crate) fn grow(&mut self, commands: u64, bytes: u64, now: Instant, options: &Options) {
+    /// Counts applied commands and bytes, and starts a snapshot once there are enough.
+    pub(crate) fn grow<M: Machine, S>(
+        &mut self,
+        Growth { commands, bytes }: Growth,
+        host: &Host<M, S>,
+        now: Instant,
+        options: &Options,
+    ) {
         if commands > 0 {
-            self.markers.is_empty = false;
+            self.markers.note_commands();
             self.stage.take_if(|it| matches!(it, Stage::Receiving(_) | Stage::Fetching));
         }
         let earlier = if commands > 0 { core::mem::take(&mut self.grown_earlier) } else { (0, 0) };
         self.grown = (self.grown.0 + earlier.0 + commands, self.grown.1 + earlier.1 + bytes);
-        let is_sending =
-            self.is_needed || now < self.sent_until.plus(SENDING) && self.sent_until > Instant::ZERO;
         let limit = Growth { commands: options.snapshot_after_commands, bytes: options.snapshot_after_bytes };
         let grown = Growth { commands: self.grown.0, bytes: self.grown.1 };
-        let is_due = grown.is_due(limit, self.newest_len, is_sending);
+        let is_due = self.markers.is_due(grown, limit, host, now);
         if is_due && !self.saving && self.work.is_some() {
             self.start(Reason::Due);
         }
@@ -201,7 +231,7 @@ impl<T: Message> Transfers<T> {
 
     /// Starts a snapshot if the latest one is of the wrong kind. Call it unless the service is stalled.
     pub(crate) fn change_kind<M: Machine, S>(&mut self, host: &mut Host<M, S>, now: Instant) {
-        self.is_needed = self.markers.is_needed(host, now);
+        self.is_sending = self.markers.are_used() && self.markers.holds_log(host, now);
         if !self.saving && !self.behind {
             self.step = self.markers.poll(host, now);
             self.saving = self.step.is_some();
@@ -217,12 +247,20 @@ impl<T: Message> Transfers<T> {
     }
 
     pub(crate) fn storing(&self) -> Storing {
-        let stage = self.stage.or(self.is_needed.then_some(Stage::Sending(self.newest_len)));
+        let stage =
+            self.stage.or(self.markers.latest().filter(|_| self.is_sending).map(|it| Stage::Sending(it.len)));
         Storing { uses_markers: self.markers.are_used(), stage }
     }
 
-    /// When the rate limit allows the next part, if a part is waiting only for that. A store that finishes a job wakes the driver itself.
-    pub(crate) fn wake_at(&self) -> Instant {
+    /// When something is due although nothing happens. A store that finishes a job wakes the driver itself.
+    pub(crate) fn wake_at<M: Machine, S>(&self, host: &Host<M, S>) -> Instant {
+        let has_callers = !self.waiting.is_empty() && !self.saving;
+        let serves_at = if has_callers { self.markers.requests_wait_until(host) } else { Instant::MAX };
+        self.sends_at().min(serves_at).min(self.markers.cancels_at(host))
+    }
+
+    /// When the rate limit allows the next part, if a part is waiting only for that.
+    fn sends_at(&self) -> Instant {
         let has_store = || !self.behind && self.work.as_ref().is_some_and(Background::is_here);
         match self.jobs.front() {
             Some(Job::Read(..)) if has_store() => {
@@ -243,6 +281,12 @@ impl<T: Message> Transfers<T> {
         send: impl FnOnce(NodeId, Class, Frame) -> bool,
     ) -> Result<bool, NodeError> {
         self.add_jobs(host, now, options);
+        self.markers.watch(host, now);
+        if !self.jobs.iter().any(|it| matches!(it, Job::FreeBytes))
+            && self.markers.wants_free_bytes(host, now)
+        {
+            self.jobs.push_back(Job::FreeBytes);
+        }
         let Some(work) = &mut self.work else { return Ok(self.early.stored()) };
         let mut busy = false;
         if let Poll::Ready(ended) = work.poll(cx) {
@@ -264,11 +308,12 @@ impl<T: Message> Transfers<T> {
                     self.stage.take_if(|it| *it == Stage::Fetching);
                     self.markers.note_refusal(refusal, now);
                 }
-                Some(Outcome::Done(result)) => self.finish_step(result, now),
+                Some(Outcome::Done(result)) => self.finish_step(result, host, now),
+                Some(Outcome::FreeBytes(free)) => self.markers.note_free_bytes(free),
                 Some(Outcome::Newest(_)) | None => {}
             }
-            self.markers.warning.take().inspect(|it| tracing::warn!(node = %host.machine().id(), "{it}"));
         }
+        self.markers.warning.take().inspect(|it| tracing::warn!(node = %host.machine().id(), "{it}"));
         while host.has_room() {
             let Some((snapshot, stored)) = self.reports.pop_front() else { break };
             let (end, is_whole) = (snapshot.at.index, stored == snapshot.len);
@@ -289,6 +334,7 @@ impl<T: Message> Transfers<T> {
     fn received(&mut self, snapshot: SnapshotMeta, stored: u64, now: Instant) {
         let is_whole = stored == snapshot.len;
         self.markers.note_refusal(None, now);
+        self.markers.note_stored(&snapshot, stored, now);
         self.stage = Some(if is_whole { Stage::Restoring(stored) } else { Stage::Receiving(snapshot.len) });
         match is_whole {
             true => self.behind = true,
@@ -360,12 +406,12 @@ impl<T: Message> Transfers<T> {
 
     /// Starts the store's next job, unless the store is busy, the service needs it first, or it is too early to send more.
     fn start_job(&mut self, now: Instant) -> bool {
-        if matches!(self.jobs.front(), Some(Job::Read(..))) && now < self.wake_at() {
+        if matches!(self.jobs.front(), Some(Job::Read(..))) && now < self.sends_at() {
             return false;
         }
         let Some(work) = self.work.as_mut().filter(|_| !self.behind) else { return false };
         let Some(idle) = work.here().filter(|work| work.store.is_some()) else { return false };
-        (idle.job, idle.copies) = (self.jobs.pop_front(), self.markers.copies());
+        (idle.job, idle.admission) = (self.jobs.pop_front(), self.markers.admission());
         let has_job = idle.job.is_some();
         if has_job {
             work.start();
@@ -382,7 +428,6 @@ impl<T: Message> Transfers<T> {
     pub(crate) fn return_store(&mut self, store: Store, newest: Option<SnapshotMeta>) {
         self.behind = false;
         self.stage.take_if(|it| matches!(it, Stage::Restoring(_)));
-        self.newest_len = newest.as_ref().map_or(0, |snapshot| snapshot.len);
         self.reports.extend(newest.map(|snapshot| (snapshot.clone(), snapshot.len)));
         if let Some(work) = self.work.as_mut().and_then(Background::here) {
             work.store = Some(store);
@@ -390,23 +435,38 @@ impl<T: Message> Transfers<T> {
     }
 
     /// Queues the store's part of a step. At this point, `snapshot` has only its position and its configuration.
-    pub(crate) fn save(&mut self, snapshot: SnapshotMeta, task: Result<Task, StoreError>, now: Instant) {
-        match task {
+    pub(crate) fn save<M: Machine, S>(
+        &mut self,
+        snapshot: SnapshotMeta,
+        task: Result<Task, StoreError>,
+        host: &Host<M, S>,
+        now: Instant,
+    ) {
+        let error = match task {
             Ok(_) if self.beyond_log == Some(snapshot.at) => {
-                self.finish_step(Err(StoreError::Misuse("the log hasn't caught up with the state yet")), now);
+                StoreError::Misuse("the log hasn't caught up with the state yet")
             }
-            Ok(task) => self.jobs.push_back(Job::Save(snapshot, task)),
-            Err(error) => self.finish_step(Err(error), now),
-        }
+            Ok(task) => return self.jobs.push_back(Job::Save(snapshot, task, self.markers.guard())),
+            Err(error) => error,
+        };
+        self.finish_step(Err(error), host, now);
     }
 
-    pub(crate) fn finish_step(&mut self, result: Result<Done, StoreError>, now: Instant) {
+    pub(crate) fn finish_step<M: Machine, S>(
+        &mut self,
+        result: Result<Done, StoreError>,
+        host: &Host<M, S>,
+        now: Instant,
+    ) {
         self.stage.take_if(|it| matches!(it, Stage::Measuring | Stage::Writing(_)));
-        if let Ok(Done::Fits(len)) = result {
-            (self.stage, self.grown) = (Some(Stage::Writing(len)), (0, 0));
-        }
-        match self.markers.finish(result, now) {
-            Next::Step(step) => self.step = Some(step),
+        let len = if let Ok(Done::Fits(len)) = result { Some(len) } else { None };
+        match self.markers.finish(result, host, now) {
+            Next::Step(step) => {
+                if let Some(len) = len {
+                    (self.stage, self.grown) = (Some(Stage::Writing(len)), (0, 0));
+                }
+                self.step = Some(step);
+            }
             Next::Saved(saved, reported) => {
                 self.reports.push_back((reported.clone(), reported.len));
                 self.answer(Ok(saved));
@@ -429,16 +489,16 @@ impl<T: Message> Transfers<T> {
         }
     }
 
-    /// Ends the attempt to take a snapshot, and answers the caller that has requested it, if any.
+    /// Ends the attempt to take a snapshot, and answers the callers that have requested it.
     fn answer(&mut self, result: Result<SnapshotMeta, StoreError>) {
         self.saving = false;
         self.failure = result.as_ref().err().map(ToString::to_string);
-        match &result {
-            Ok(saved) => self.newest_len = saved.len,
-            Err(error) => tracing::warn!(%error, "no snapshot was taken"),
+        if let Err(error) = &result {
+            tracing::warn!(%error, "no snapshot was taken");
         }
-        // The caller may have gone.
-        let _ = self.caller.take().map(|caller| caller.send(result.map_err(SnapshotError::Failed)));
+        let result = result.map_err(SnapshotError::Failed);
+        // A caller may have gone.
+        self.callers.drain(..).for_each(|caller| drop(caller.send(result.clone())));
     }
 }
 
@@ -475,46 +535,16 @@ mod tests {
 
     use super::*;
 
-    /// Otherwise, a new node would never get a whole snapshot under a high load.
-    #[test]
-    fn while_a_peer_receives_a_snapshot_only_bytes_lead_to_the_next() {
-        let options =
-            Options { snapshot_after_commands: 10, snapshot_after_bytes: 1000, ..Options::default() };
-        let now = Instant::from_millis(10_000);
-        let starts = |sent_until, commands, bytes| {
-            let store = Box::new(MemSnapshotStore::new(1));
-            let mut transfers = Transfers::<Infallible>::new(Some(store));
-            transfers.sent_until = sent_until;
-            transfers.grow(commands, bytes, now, &options);
-            transfers.saving
-        };
-        assert!(starts(Instant::ZERO, 10, 0));
-        assert!(!starts(now, 1_000_000, 3999));
-        assert!(starts(now, 0, 4000));
-    }
-
     #[test]
     fn a_part_that_waits_for_the_store_needs_no_timer() {
         let mut transfers = Transfers::<Infallible>::new(Some(Box::new(MemSnapshotStore::new(1))));
         transfers.work_inline();
         let read = || Job::Read(Chunk { snapshot: SnapshotMeta::default(), offset: 0 }, 1);
         transfers.jobs.extend([read(), read()]);
-        assert_eq!(transfers.wake_at(), Instant::MAX, "the service needs the store first");
+        assert_eq!(transfers.sends_at(), Instant::MAX, "the service needs the store first");
         transfers.behind = false;
-        assert_eq!(transfers.wake_at(), Instant::ZERO);
+        assert_eq!(transfers.sends_at(), Instant::ZERO);
         assert!(transfers.start_job(Instant::ZERO));
-        assert_eq!(transfers.wake_at(), Instant::MAX, "the store is busy");
-    }
-
-    #[test]
-    fn a_large_state_needs_more_commands_for_its_next_snapshot() {
-        let starts = |newest_len, commands| {
-            let mut transfers = Transfers::<Infallible>::new(Some(Box::new(MemSnapshotStore::new(1))));
-            transfers.newest_len = newest_len;
-            transfers.grow(commands, 0, Instant::ZERO, &Options::default());
-            transfers.saving
-        };
-        assert!(starts(64 << 20, 1_000_000));
-        assert!(!starts(640_000_000, 9_999_999) && starts(640_000_000, 10_000_000));
+        assert_eq!(transfers.sends_at(), Instant::MAX, "the store is busy");
     }
 }

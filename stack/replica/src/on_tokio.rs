@@ -167,7 +167,7 @@ impl<V: Service + Send + 'static> Replica<V> {
     }
 
     /// Takes a snapshot of this node's service, so that its log can be purged, and returns the last entry in it.
-    /// This needs no leader, and has no timeout.
+    /// This needs no leader, and has no timeout. It waits while a snapshot transfer to or from this node advances.
     pub async fn snapshot(&self) -> Result<LogIndex, CallError> {
         self.node.snapshot().await
     }

@@ -16,7 +16,7 @@ pub struct Status {
     pub last: Position,
     /// What keeps the node from serving, or from purging its log.
     pub problem: Option<String>,
-    /// Whether it is the only member, and its service [is its own snapshot](synod_transport::service::Service::sync_as_snapshot).
+    /// Whether no other member has the state yet, and its service [is its own snapshot](synod_transport::service::Service::sync_as_snapshot).
     /// The database is then the only copy of the state.
     pub depends_on_backups: bool,
 }

@@ -21,3 +21,4 @@ mod simulation;
 mod slow_links;
 mod slow_log;
 mod speed_reports;
+mod transfers;

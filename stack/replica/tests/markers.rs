@@ -161,14 +161,15 @@ async fn without_a_store_for_markers_or_a_whole_sync_snapshots_stay_full(world: 
 async fn a_transfer_that_does_not_fit_is_refused_with_its_sizes(world: &mut World) {
     cluster(world, &["a"]).await;
     let len = 8 * (world.disks["a"].image().state.1.len() as u64 + 1);
-    world.disks["a"].image().free_bytes = Some(len - 1);
-    world.open_on("b", Image { free_bytes: Some(2 * len - 1), ..empty() }, Start::Join).await.unwrap();
+    world.disks["a"].image().free_bytes = Some(len);
+    world.open_on("b", Image { free_bytes: Some(2 * len), ..empty() }, Start::Join).await.unwrap();
     world.node("a").add("b").await.unwrap();
     for (address, needed) in [("a", len), ("b", 2 * len)] {
-        let sizes = format!("needs {needed} bytes, but this node's disk can spare only {}", needed - 1);
+        // A quarter of a small disk stays free.
+        let sizes = format!("needs {needed} bytes, but this node's disk can spare only {}", needed / 4 * 3);
         world.until_problem(address, &sizes).await;
         assert_eq!(installed(world, &[address]), 0);
-        world.disks[address].image().free_bytes = Some(needed);
+        world.disks[address].image().free_bytes = Some(needed * 4 / 3);
     }
     world.verify(&["b"]).await;
     world.until(|| ["a", "b"].iter().all(|it| world.node(it).status().problem.is_none()).then_some(())).await;
@@ -198,10 +199,14 @@ async fn a_lone_node_depends_on_backups_and_can_be_recovered(world: &mut World) 
     world.open_on("a", image, Start::Recover(status.cluster.unwrap())).await.unwrap();
     world.write("a", 1).await;
     until_marker(world, "a", true).await;
-    world.open_on("b", empty(), Start::Join).await.unwrap();
-    world.enrol("a", "b").await;
+    world.open_on("b", Image { free_bytes: Some(0), ..empty() }, Start::Join).await.unwrap();
+    world.node("a").add("b").await.unwrap();
+    world.until_problem("b", "can spare only 0").await;
+    let depends = |world: &World| ["a", "b"].map(|it| world.node(it).status().depends_on_backups);
+    assert_eq!(depends(world), [true, false]);
+    world.disks["b"].image().free_bytes = None;
     world.verify(&["a", "b"]).await;
-    assert!(!world.node("a").status().depends_on_backups);
+    world.until(|| (depends(world) == [false, false]).then_some(())).await;
 }
 
 /// Without the wait for the receiver, each marker would purge the entries after its snapshot.

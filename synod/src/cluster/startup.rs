@@ -10,6 +10,7 @@ use synod_node::{Consistency, ReadError, Status};
 use synod_service::Format;
 use synod_service::internal::{Condition, Extension, Feed, Legacy};
 use synod_tcp::Tcp;
+use tokio::time::Instant;
 
 use super::app::AnyApp;
 use super::entry::{Entry, Plan, enter};
@@ -57,6 +58,7 @@ use crate::storage::record::Joining;
 const VOTE_TIMEOUTS: u32 = 4;
 /// How often a new member says that it hasn't caught up yet.
 const CATCH_UP_WARNING_INTERVAL: Duration = Duration::from_secs(15);
+const CATCH_UP_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a node runs only if it is asked to.
 #[derive(Default)]
@@ -409,16 +411,30 @@ async fn is_current_after_rebuild(group: &DefaultReplica, condition: &Condition)
 
 /// Says what a new member waits for, and warns if that takes long.
 async fn explain_catch_up(group: &DefaultReplica, is_founding: bool, progress: &Progress) -> Infallible {
-    let own = group.host();
-    let step = if is_founding { "waiting for the first leader" } else { "catching up with the leader" };
-    let step = format!(
-        "{step}. Its peers must be able to reach it at {own}; if they need another address, as behind a NAT, set `advertise`"
-    );
-    progress.report(&step);
+    let mut warns_at = Instant::now() + CATCH_UP_WARNING_INTERVAL;
     loop {
-        tokio::time::sleep(CATCH_UP_WARNING_INTERVAL).await;
-        tracing::warn!("this node is still {step}");
+        let step = catch_up_step(group, is_founding);
+        progress.report(&step);
+        if Instant::now() >= warns_at {
+            warns_at = Instant::now() + CATCH_UP_WARNING_INTERVAL;
+            tracing::warn!("this node is still {step}");
+        }
+        tokio::time::sleep(CATCH_UP_REPORT_INTERVAL).await;
     }
+}
+
+/// The address is no suspect once the leader has been heard.
+fn catch_up_step(group: &DefaultReplica, is_founding: bool) -> String {
+    let step = if is_founding { "waiting for the first leader" } else { "catching up with the leader" };
+    let Status { leader, snapshot_failure, .. } = group.changes.replica.handle.status();
+    if leader.is_none() {
+        let own = group.host();
+        return format!(
+            "{step}. Its peers must be able to reach it at {own}; if they need another address, as behind a NAT, set `advertise`"
+        );
+    }
+    let detail = snapshot_failure.or_else(|| group.changes.replica.notes().next());
+    detail.map_or_else(|| step.to_owned(), |it| format!("{step}: {it}"))
 }
 
 /// Begins to answer requests.

@@ -140,6 +140,7 @@ fn drive<L: ReplicatedLog<History> + Send + 'static, M: Runs<L> + Send + 'static
     let (reusable_bytes, condition) = (service.reusable_bytes(), service.condition.clone());
     let (handle, driver) = synod_node::start(host, network, service, common.driver);
     let mut driver = driver.with_snapshots(snapshots).with_checked_clock(common.clock.reader());
+    driver.use_reserve_of_store();
     if let Some((services, snapshots)) = &common.workers {
         driver = driver.with_workers(services, snapshots);
     }

@@ -188,7 +188,7 @@ impl Admin {
     }
 
     /// Makes this member take a snapshot of the default group and of each other group that it hosts, and purge their logs. Its disk space comes
-    /// back within seconds. A follower that lacks purged entries will need the snapshot.
+    /// back within seconds. A follower that lacks purged entries will need the snapshot. A group first waits for a transfer that advances.
     ///
     /// # Errors
     /// [`AdminError::Refused`] if the node is no member, or can't take one of the snapshots.

@@ -15,15 +15,35 @@ pub struct Growth {
 impl Growth {
     /// Whether this growth since the last snapshot, which has `last_len` bytes, calls for the next one.
     ///
-    /// The larger the last snapshot, the more growth is required. Otherwise filling a large state would take quadratic time. A peer that
-    /// is receiving the last snapshot would have to start again, so during a transfer only bytes count, and four times as many are allowed.
+    /// The larger the last snapshot, the more growth is required. Otherwise filling a large state would take quadratic time.
     #[inline]
-    pub fn is_due(self, limit: Self, last_len: u64, is_sending: bool) -> bool {
-        let most_bytes = limit.bytes.max(last_len);
-        if is_sending {
-            return self.bytes >= most_bytes.saturating_mul(4);
-        }
+    pub(super) fn is_due(self, limit: Self, last_len: u64) -> bool {
         let least_commands = if last_len > limit.bytes { last_len / BYTES_PER_COMMAND } else { 0 };
-        self.commands >= limit.commands.max(least_commands) || self.bytes >= most_bytes
+        self.commands >= limit.commands.max(least_commands) || self.bytes >= limit.bytes.max(last_len)
+    }
+
+    /// The same during a transfer. The receiver would have to start again, so only bytes count, and four times as many are allowed.
+    pub(super) fn ends_transfer(self, limit: Self, last_len: u64) -> bool {
+        self.bytes >= limit.bytes.max(last_len).saturating_mul(4)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMIT: Growth = Growth { commands: 1_000_000, bytes: 64 << 20 };
+
+    #[test]
+    fn a_large_state_needs_more_commands_for_its_next_snapshot() {
+        let is_due = |last_len, commands| Growth { commands, bytes: 0 }.is_due(LIMIT, last_len);
+        assert!(is_due(64 << 20, 1_000_000));
+        assert!(!is_due(640_000_000, 9_999_999) && is_due(640_000_000, 10_000_000));
+    }
+
+    #[test]
+    fn during_a_transfer_only_bytes_lead_to_the_next_snapshot() {
+        let ends = |commands, bytes| Growth { commands, bytes }.ends_transfer(LIMIT, 0);
+        assert!(!ends(u64::MAX, (256 << 20) - 1) && ends(0, 256 << 20));
     }
 }

@@ -1,7 +1,10 @@
 //! What only our drivers need. This may change in any release.
 
+pub use super::export::Guard;
 pub use super::growth::Growth;
-pub use super::markers::{Done, Markers, Next, Reason, Step, Task, admit, admit_beside, marker};
+pub use super::markers::{Markers, Next, Reason};
+pub use super::room::{Admission, Reserve};
+pub use super::snapshot_step::{Done, Step, Task, marker};
 use super::{Host, HostError};
 use crate::ids::{LogIndex, Position, Term};
 use crate::machine::Machine;

@@ -1,4 +1,4 @@
-//! Which kind of snapshot a driver takes of a service that [syncs](Service::sync_as_snapshot). `Markers.tla` specifies it.
+//! Which kind of snapshot a driver takes of a service that [syncs](crate::service::Service::sync_as_snapshot). `Markers.tla` specifies it.
 //!
 //! | The store has | The driver takes | when |
 //! |---|---|---|
@@ -10,54 +10,28 @@
 //!
 //! The protocol hears of a marker as of any snapshot, and purges its log. It may also try to send the marker,
 //! but the [`Host`] drops that message, and the protocol repeats it until there is a full snapshot.
+//!
+//! A node holds back its log for a peer that has accepted a snapshot, as long as the disk keeps its [`Reserve`].
+//! Otherwise the transfer gives way, and begins again after a pause.
 
 use core::time::Duration;
-use std::io::{self, Write};
 
 use super::Host;
-use super::saving::save;
-use crate::ids::LogIndex;
+use super::export::{Export, Guard};
+use super::growth::Growth;
+use super::receivers::{Needs, PATIENCE};
+use super::room::{Admission, Reserve, gave_way};
+use super::snapshot_step::{Done, Step};
+use crate::ids::{LogIndex, NodeId};
 use crate::machine::Machine;
-use crate::service::{Frozen, Service};
-use crate::store::snapshot::Chunk;
-use crate::store::{SnapshotMeta, SnapshotStore, StoreError};
+use crate::store::{SnapshotMeta, StoreError};
 use crate::time::Instant;
 
-/// A full snapshot is kept for a silent peer for this long, plus the time to restore it at this rate in bytes
-/// per second. A peer on `synod-blocking` says nothing during its restore.
-const PATIENCE: (Duration, u64) = (Duration::from_secs(30), 8 << 20);
-/// After an attempt that hasn't changed the kind of the snapshot, the pause doubles between these two.
+/// After an attempt that has failed or given way, the pause doubles between these two.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(64));
 
 /// A refusal is shown for this long. The protocol repeats a transfer that is still needed sooner.
 const REFUSAL_LASTS: Duration = Duration::from_secs(180);
-
-/// One step towards a snapshot. It begins on the service's thread, and ends on the store's.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Step {
-    /// Sync the service, and store a marker.
-    Mark,
-    /// Find out whether a full snapshot fits on the disk.
-    Measure,
-    /// Write a full snapshot.
-    Write,
-}
-
-/// The store's part of a step. It gets the position and the configuration of the snapshot.
-pub type Task = Box<dyn FnOnce(&mut dyn SnapshotStore, SnapshotMeta) -> Result<Done, StoreError> + Send>;
-
-/// The result of a step.
-#[derive(Debug)]
-pub enum Done {
-    /// This is the store's latest snapshot.
-    Saved(SnapshotMeta),
-    /// A full snapshot has this many bytes, and fits.
-    Fits(u64),
-    /// A marker can't stand for this state.
-    Unmarked,
-    /// The store keeps no markers.
-    Unsupported,
-}
 
 /// What a driver does after a step.
 #[derive(Debug)]
@@ -84,118 +58,6 @@ pub enum Reason {
     Kind,
 }
 
-impl Step {
-    /// The service's part. It has been given the commands up to `last_command`.
-    ///
-    /// # Errors
-    /// The inner error ends the step. The outer one is a failed sync, which must not be retried, and stops the node.
-    pub fn begin(
-        self,
-        service: &mut impl Service,
-        last_command: LogIndex,
-    ) -> Result<Result<Task, StoreError>, StoreError> {
-        if self != Self::Mark {
-            return Ok(service.snapshot().map(|frozen| self.writing(frozen)));
-        }
-        // A restore or an earlier process may have given it later commands.
-        let last_command = last_command.max(service.applied());
-        match service.sync_as_snapshot() {
-            Err(error @ StoreError::Fatal(_)) => Err(error),
-            synced => Ok(synced.map(|synced| marking(synced.filter(|it| *it >= last_command)))),
-        }
-    }
-
-    fn writing(self, frozen: Frozen) -> Task {
-        Box::new(move |store, snapshot| {
-            if self == Self::Write {
-                return save(store, snapshot, frozen).map(Done::Saved);
-            }
-            let mut len = Length(0);
-            frozen(&mut len)?;
-            check_room(store, len.0, "a full snapshot").map(|()| Done::Fits(len.0))
-        })
-    }
-}
-
-fn marking(synced: Option<LogIndex>) -> Task {
-    Box::new(move |store, snapshot| {
-        let Some(marker) = synced.and_then(|it| marker(snapshot, it)) else { return Ok(Done::Unmarked) };
-        // A later snapshot has been received meanwhile, and the service doesn't have it yet.
-        if store.newest()?.is_some_and(|newest| newest.at.index > marker.at.index) {
-            return Ok(Done::Unmarked);
-        }
-        if !store.install_marker(marker.clone())? {
-            return Ok(Done::Unsupported);
-        }
-        match store.newest()? {
-            Some(newest) if newest == marker => Ok(Done::Saved(marker)),
-            _ => Err(StoreError::Fatal("the snapshot store has lost a marker".to_owned())),
-        }
-    })
-}
-
-/// The inverse of [`SnapshotMeta::synced`]. `None` for a state without commands, which a lost database would
-/// equal. Also `None` between a recovery and the next command, because the index has jumped too far.
-pub fn marker(snapshot: SnapshotMeta, synced: LogIndex) -> Option<SnapshotMeta> {
-    let distance = snapshot.at.index.get().checked_sub(synced.get()).filter(|_| synced > LogIndex::ZERO)?;
-    Some(SnapshotMeta { len: 0, checksum: u32::try_from(distance).ok()?.checked_add(1)?, ..snapshot })
-}
-
-/// Refuses the first chunk of a snapshot unless this many copies of it fit: see [`Markers::copies`].
-///
-/// # Errors
-/// [`StoreError::Stalled`] with the sizes, or those of the store.
-pub fn admit(store: &mut dyn SnapshotStore, chunk: &Chunk, copies: u64) -> Result<(), StoreError> {
-    admit_beside(store, chunk, copies, || None)
-}
-
-/// Like [`admit`], but goes by the bytes of the present database that a restore can reuse, if they are known.
-///
-/// # Errors
-/// See [`admit`].
-pub fn admit_beside(
-    store: &mut dyn SnapshotStore,
-    Chunk { snapshot, offset }: &Chunk,
-    copies: u64,
-    reusable: impl FnOnce() -> Option<u64>,
-) -> Result<(), StoreError> {
-    if copies == 0 || *offset > 0 || store.newest()?.is_some_and(|it| it.at.index >= snapshot.at.index) {
-        return Ok(());
-    }
-    store.abandon()?;
-    let needed = needed(snapshot.len, copies, reusable());
-    let growth = if needed > snapshot.len { ", with the database from it," } else { "" };
-    check_room(store, needed, &format!("a peer's snapshot{growth}"))
-}
-
-/// The space for a received snapshot, and for the growth of the database that is restored from it.
-fn needed(len: u64, copies: u64, reusable: Option<u64>) -> u64 {
-    reusable.map_or(len.saturating_mul(copies), |it| len.saturating_add(len.saturating_sub(it)))
-}
-
-fn check_room(store: &dyn SnapshotStore, needed: u64, what: &str) -> Result<(), StoreError> {
-    match store.free_bytes().filter(|free| *free < needed) {
-        Some(free) => Err(StoreError::Stalled(format!(
-            "a transfer can't begin: {what} needs {needed} bytes, but this node's disk can spare only {free}"
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// Counts bytes.
-struct Length(u64);
-
-impl Write for Length {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 += bytes.len() as u64;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 /// Chooses the steps of one driver, which takes one snapshot at a time.
 #[derive(Default)]
 pub struct Markers {
@@ -209,13 +71,28 @@ pub struct Markers {
     pause: Duration,
     /// Why this node can't send or receive a snapshot, and until when that is shown.
     refusal: Option<(StoreError, Instant)>,
+    /// A live peer that doesn't accept this node's snapshot.
+    refuser: Option<NodeId>,
+    /// What each step of a transfer begins with.
+    pub reserve: Reserve,
+    /// The reserve beside the latest snapshot, once the free space has been measured.
+    kept: Option<Reserve>,
+    /// Whether a marker couldn't stand for the state at the last attempt.
+    is_unmarked: bool,
+    export: Option<Export>,
+    /// How far this node has received a snapshot, and until when that transfer counts as advancing.
+    received: (LogIndex, u64),
+    receives_until: Instant,
+    /// Whether the log has grown since the free space was measured, and whether that had reached the reserve.
+    has_grown: bool,
+    is_cramped: bool,
     /// What the driver should log.
     pub warning: Option<String>,
 }
 
 impl Markers {
     /// The service has started with the store's latest snapshot, or has been restored from it. `synced` is
-    /// what it has then said to [`Service::sync_as_snapshot`].
+    /// what it has then said to [`sync_as_snapshot`](crate::service::Service::sync_as_snapshot).
     ///
     /// # Errors
     /// If the node must stop.
@@ -227,6 +104,7 @@ impl Markers {
         (self.syncs, self.is_empty) = (synced != Ok(None), synced == Ok(Some(LogIndex::ZERO)));
         (self.latest, self.retry_at, self.pause, self.refusal) =
             (latest, Instant::ZERO, Duration::ZERO, None);
+        (self.receives_until, self.is_cramped, self.kept) = (Instant::ZERO, false, None);
         synced.err().filter(|error| matches!(error, StoreError::Fatal(_))).map_or(Ok(()), Err)
     }
 
@@ -236,9 +114,98 @@ impl Markers {
         self.syncs && !self.is_unsupported
     }
 
-    /// How many times a received snapshot must fit on the disk. A database that has data reuses its space.
-    pub fn copies(&self) -> u64 {
-        if self.are_used() { 1 + u64::from(self.is_empty) } else { 0 }
+    /// What a received snapshot requires of the disk. A database that has data reuses its space.
+    pub fn admission(&self) -> Admission {
+        let copies = if self.are_used() { 1 + u64::from(self.is_empty) } else { 0 };
+        Admission { copies, reserve: self.reserve }
+    }
+
+    /// What the store's part of the current step gets.
+    pub fn guard(&self) -> Guard {
+        self.export.as_ref().map_or_default(|it| it.guard(self.reserve))
+    }
+
+    /// The latest snapshot.
+    pub fn latest(&self) -> Option<&SnapshotMeta> {
+        self.latest.as_ref()
+    }
+
+    /// Whether this growth of the log since the last snapshot calls for the next one.
+    #[inline]
+    pub fn is_due<M: Machine, S>(
+        &self,
+        grown: Growth,
+        limit: Growth,
+        host: &Host<M, S>,
+        now: Instant,
+    ) -> bool {
+        grown.is_due(limit, self.next_len())
+            && (!self.holds_log(host, now) || grown.ends_transfer(limit, self.len()))
+    }
+
+    /// About how long the next snapshot will be.
+    fn next_len(&self) -> u64 {
+        if self.are_used() && !self.is_unmarked { 0 } else { self.len() }
+    }
+
+    /// The service has applied commands.
+    #[inline]
+    pub fn note_commands(&mut self) {
+        (self.is_empty, self.has_grown) = (false, true);
+    }
+
+    /// Whether the driver should [measure](Self::note_free_bytes) the free space, because the log grows beside a transfer.
+    #[inline]
+    pub fn wants_free_bytes<M: Machine, S>(&mut self, host: &Host<M, S>, now: Instant) -> bool {
+        core::mem::take(&mut self.has_grown) && self.len() > 0 && now < host.receivers.needs().snapshot_until
+    }
+
+    /// The store has this many [free bytes](crate::store::SnapshotStore::free_bytes).
+    pub fn note_free_bytes(&mut self, free: Option<u64>) {
+        let Some(free) = free.filter(|_| self.len() > 0) else { return };
+        let next_len = self.next_len();
+        self.is_cramped = self.kept.get_or_insert(self.reserve).spare(free, next_len) == 0;
+    }
+
+    /// This many bytes of a peer's snapshot are stored. A transfer that keeps beginning again doesn't advance.
+    pub fn note_stored(&mut self, snapshot: &SnapshotMeta, bytes: u64, now: Instant) {
+        if bytes > 0 && self.received < (snapshot.at.index, bytes) {
+            (self.received, self.receives_until) = ((snapshot.at.index, bytes), now.plus(PATIENCE));
+        }
+    }
+
+    /// A requested snapshot waits until then, because it would make an advancing transfer begin again.
+    pub fn requests_wait_until<M: Machine, S>(&self, host: &Host<M, S>) -> Instant {
+        self.receives_until.max(self.needs(host).advances_until)
+    }
+
+    /// Call this in each round. It cancels an export for which no peer waits any more.
+    #[inline]
+    pub fn watch<M: Machine, S>(&mut self, host: &Host<M, S>, now: Instant) {
+        if self.cancels_at(host) <= now {
+            self.cancel_export();
+        }
+        let refuser = host.receivers.refuser(now);
+        if core::mem::replace(&mut self.refuser, refuser) != refuser {
+            self.warning = refuser.map(|it| refused_by(it).to_string()).or(self.warning.take());
+        }
+    }
+
+    /// When to [`watch`](Self::watch) again, even if nothing happens.
+    #[inline]
+    pub fn cancels_at<M: Machine, S>(&self, host: &Host<M, S>) -> Instant {
+        let export = self.export.as_ref().filter(|it| !it.is_cancelled());
+        export.map_or(Instant::MAX, |_| host.receivers.needs().snapshot_until)
+    }
+
+    /// Whether the current attempt writes a full snapshot only for a peer.
+    pub fn is_exporting(&self) -> bool {
+        self.export.is_some()
+    }
+
+    /// Makes the next write of such an attempt fail.
+    pub fn cancel_export(&self) {
+        self.export.iter().for_each(Export::cancel);
     }
 
     /// The first step of a snapshot that is due or requested.
@@ -260,14 +227,11 @@ impl Markers {
         if !self.syncs && !self.has_marker() {
             return None;
         }
-        self.choose(is_wanted, host.receivers.served_at(), now)
-    }
-
-    fn choose(&mut self, is_wanted: bool, served_at: Option<Instant>, now: Instant) -> Option<Step> {
         self.refusal.take_if(|(_, until)| *until <= now);
         let is_wanted = is_wanted && self.has_marker() && self.retry_at <= now;
-        (is_wanted || self.due_at(served_at) <= now).then(|| {
+        (is_wanted || self.wake_at(host) <= now).then(|| {
             self.reason = Reason::Kind;
+            self.export = (self.has_marker() && self.are_used()).then(Export::default);
             if self.has_marker() { Step::Measure } else { Step::Mark }
         })
     }
@@ -275,13 +239,9 @@ impl Markers {
     /// When to [`poll`](Self::poll) again, even if nothing happens.
     #[inline]
     pub fn wake_at<M: Machine, S>(&self, host: &Host<M, S>) -> Instant {
-        if self.syncs || self.has_marker() { self.due_at(host.receivers.served_at()) } else { Instant::MAX }
-    }
-
-    fn due_at(&self, served_at: Option<Instant>) -> Instant {
         match (self.has_marker(), self.are_used()) {
             (true, false) => self.retry_at,
-            (false, true) if self.len() > 0 => self.retry_at.max(self.needed_until(served_at)),
+            (false, true) if self.len() > 0 => self.retry_at.max(self.needs(host).snapshot_until),
             _ => Instant::MAX,
         }
     }
@@ -291,35 +251,55 @@ impl Markers {
         self.has_marker() && (self.reason == Reason::Kind || host.receivers.want_snapshot)
     }
 
-    /// Whether a peer needs the full snapshot, or the entries after it.
-    pub fn is_needed<M: Machine, S>(&self, host: &Host<M, S>, now: Instant) -> bool {
-        self.are_used() && self.len() > 0 && now < self.needed_until(host.receivers.served_at())
+    /// Whether a peer will need the entries after the full snapshot, and the disk has room for them.
+    pub fn holds_log<M: Machine, S>(&self, host: &Host<M, S>, now: Instant) -> bool {
+        now < self.needs(host).log_until
     }
 
-    fn needed_until(&self, served_at: Option<Instant>) -> Instant {
-        let patience = PATIENCE.0.saturating_add(Duration::from_secs(self.len() / PATIENCE.1));
-        served_at.map_or(Instant::ZERO, |at| at.plus(patience))
+    /// What this node grants the receivers of its full snapshot.
+    fn needs<M: Machine, S>(&self, host: &Host<M, S>) -> Needs {
+        if self.len() == 0 || self.is_cramped { Needs::default() } else { host.receivers.needs() }
     }
 
     /// A step has ended.
-    pub fn finish(&mut self, result: Result<Done, StoreError>, now: Instant) -> Next {
+    pub fn finish<M: Machine, S>(
+        &mut self,
+        result: Result<Done, StoreError>,
+        host: &Host<M, S>,
+        now: Instant,
+    ) -> Next {
+        let export = self.export.take();
+        if export.as_ref().is_some_and(Export::is_cancelled) && !matches!(result, Ok(Done::Saved(_))) {
+            return Next::Nothing;
+        }
+        self.is_unmarked |= matches!(result, Ok(Done::Unmarked));
         if matches!(result, Ok(Done::Unsupported)) {
             self.warning =
                 Some("the snapshot store keeps no markers, so this node takes full snapshots".into());
             self.is_unsupported = true;
         }
         match result {
-            Ok(Done::Saved(saved)) => Next::Saved(saved.clone(), self.replace(saved)),
-            Ok(Done::Fits(_)) => Next::Step(Step::Write),
+            Ok(Done::Saved(saved)) => {
+                let is_awaited = now < host.receivers.needs().snapshot_until;
+                Next::Saved(saved.clone(), self.replace(saved, is_awaited, now))
+            }
+            Ok(Done::Fits(_)) => {
+                self.export = export;
+                Next::Step(Step::Write)
+            }
             Ok(Done::Unmarked | Done::Unsupported) if self.reason != Reason::Kind => Next::Step(Step::Write),
             Err(error) if self.reason != Reason::Kind => Next::Failed(error),
             result => {
-                self.pause = (self.pause * 2).clamp(PAUSES.0, PAUSES.1);
-                self.retry_at = now.plus(self.pause);
+                self.back_off(now);
                 self.note_refusal(result.err(), now);
                 Next::Nothing
             }
         }
+    }
+
+    fn back_off(&mut self, now: Instant) {
+        self.pause = (self.pause * 2).clamp(PAUSES.0, PAUSES.1);
+        self.retry_at = now.plus(self.pause);
     }
 
     /// Remembers why a transfer can't take place, or that it can.
@@ -331,22 +311,31 @@ impl Markers {
     }
 
     /// Why this node has lately been unable to send or receive a snapshot.
-    pub fn refusal(&self) -> Option<&StoreError> {
-        self.refusal.as_ref().map(|(error, _)| error)
+    pub fn refusal(&self) -> Option<StoreError> {
+        self.refusal.as_ref().map(|(error, _)| error.clone()).or_else(|| self.refuser.map(refused_by))
     }
 
     /// Returns the snapshot to report. Markers are frequent and transfers are long, so the log between the last
     /// two markers stays for peers that lag or restart, unless a caller wants the space.
-    fn replace(&mut self, saved: SnapshotMeta) -> SnapshotMeta {
-        let before = self.latest.replace(saved.clone());
-        match before.filter(|before| before.synced().is_some() == saved.synced().is_some()) {
-            Some(before) if self.reason == Reason::Due && saved.synced().is_some() => before,
-            Some(_) => saved,
-            None => {
-                (self.retry_at, self.pause, self.refusal) = (Instant::ZERO, Duration::ZERO, None);
-                saved
+    fn replace(&mut self, saved: SnapshotMeta, is_awaited: bool, now: Instant) -> SnapshotMeta {
+        let (had_marker, was_cramped) = (self.has_marker(), core::mem::take(&mut self.is_cramped));
+        self.is_unmarked &= saved.synced().is_none();
+        self.kept = None;
+        match (self.latest.replace(saved.clone()), had_marker, saved.synced().is_some()) {
+            (Some(before), true, true) if self.reason == Reason::Due => return before,
+            (Some(_), true, true) | (Some(_), false, false) => {}
+            (Some(_), false, true) if is_awaited => {
+                self.back_off(now);
+                self.note_refusal(was_cramped.then(gave_way), now);
             }
+            (Some(_), true, false) if self.are_used() => {
+                self.retry_at = Instant::ZERO;
+                // The operator should still see why the last attempt has ended.
+                self.refusal.take_if(|(error, _)| *error != gave_way());
+            }
+            _ => (self.retry_at, self.pause, self.refusal) = (Instant::ZERO, Duration::ZERO, None),
         }
+        saved
     }
 
     #[inline]
@@ -357,4 +346,9 @@ impl Markers {
     fn len(&self) -> u64 {
         self.latest.as_ref().map_or(0, |it| it.len)
     }
+}
+
+#[cold]
+fn refused_by(peer: NodeId) -> StoreError {
+    StoreError::Stalled(format!("node {peer} doesn't accept this node's snapshot; see that node's status"))
 }

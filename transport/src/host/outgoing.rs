@@ -85,8 +85,9 @@ impl<M: Machine, S: LogStore> Host<M, S> {
         let identity = self.identity.as_deref();
         let header = |to, message: &M::Message| identity.map_or(Header::None, |it| it.header(to, message));
         while let Some(Outgoing { to, message }) = outbox.next() {
-            if let Some(is_marker) = message.chunk().map(|it| it.snapshot.synced().is_some()) {
-                self.receivers.chunk_for(to, is_marker);
+            if let Some(chunk) = message.chunk() {
+                self.receivers.chunk_for(to, chunk);
+                let is_marker = chunk.snapshot.synced().is_some();
                 self.chunks.extend((!is_marker).then_some(Outgoing { to, message }));
                 continue;
             }

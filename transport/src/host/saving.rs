@@ -4,6 +4,7 @@ use std::io::{self, BufWriter, Read, Write};
 
 use bytes::{Buf, Bytes};
 
+use super::export::Guard;
 use crate::ids::LogIndex;
 use crate::service::{Frozen, Service};
 use crate::store::StoreError;
@@ -23,17 +24,26 @@ pub fn save(
     snapshot: SnapshotMeta,
     frozen: Frozen,
 ) -> Result<SnapshotMeta, StoreError> {
+    save_guarded(store, snapshot, frozen, Guard::default())
+}
+
+pub(super) fn save_guarded(
+    store: &mut dyn SnapshotStore,
+    snapshot: SnapshotMeta,
+    frozen: Frozen,
+    guard: Guard,
+) -> Result<SnapshotMeta, StoreError> {
     let stays = |it: &SnapshotMeta| (it.at.index, it.synced().is_none()) >= (snapshot.at.index, true);
     if let Some(newest) = store.newest()?.filter(stays) {
         return Source::new(store).finish(&newest).map(|()| newest);
     }
     store.begin(snapshot.at)?;
-    let mut target = Target { store, len: 0, checksum: 0 };
+    let mut target = Target { store, guard, len: 0, checksum: 0 };
     let mut writer = BufWriter::with_capacity(BUFFER_BYTES, &mut target);
     let written = frozen(&mut writer).and_then(|()| writer.flush());
     // What is left in the buffer after an error must not be written.
     drop(writer.into_parts());
-    let Target { store, len, checksum } = target;
+    let Target { store, len, checksum, .. } = target;
     if let Err(error) = written {
         store.abandon()?;
         return Err(error.downcast().unwrap_or_else(|error| StoreError::Fatal(error.to_string())));
@@ -84,12 +94,14 @@ pub fn behind_marker(snapshot: Option<&SnapshotMeta>, state: LogIndex) -> Option
 /// Writes to a store, and computes what [`SnapshotStore::install`] checks.
 struct Target<'a> {
     store: &'a mut dyn SnapshotStore,
+    guard: Guard,
     len: u64,
     checksum: u32,
 }
 
 impl Write for Target<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.guard.check(self.store, bytes.len()).map_err(io::Error::other)?;
         self.store.write_chunk(self.len, bytes).map_err(io::Error::other)?;
         self.len += bytes.len() as u64;
         self.checksum = crc32c(self.checksum, bytes);

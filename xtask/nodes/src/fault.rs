@@ -123,7 +123,7 @@ synod_plant::faults! {
 
     /// The purge keeps the newest entries, even if one of them is damaged.
     KeepDamagedEntries = "keep-damaged-entries" breaks "a running node replaces damaged files"
-        edit("replica::upkeep::compaction::compact", "self.stored.purge_through.fetch_max(through, Relaxed)", "0");
+        edit("replica::upkeep::compaction::purge_with", "self.stored.purge_through.fetch_max(through, Relaxed)", "0");
 
     /// Damage stays until somebody reads it.
     NoScrub = "no-scrub" breaks "a running node replaces damaged files"

@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 use std::{io, panic};
 
-use synod_transport::host::internal::{Done, Task};
+use synod_transport::host::internal::{Done, Guard, Task};
 use synod_transport::store::{SnapshotMeta, SnapshotStore, StoreError};
 
 type Store = Box<dyn SnapshotStore + Send>;
@@ -15,11 +15,17 @@ pub(super) struct Errand(Option<JoinHandle<Ended>>);
 
 impl Errand {
     /// Takes the store, unless the thread can't start.
-    pub(super) fn start(store: &mut Option<Store>, task: Task, snapshot: SnapshotMeta) -> io::Result<Self> {
+    pub(super) fn start(
+        store: &mut Option<Store>,
+        task: Task,
+        snapshot: SnapshotMeta,
+        guard: Guard,
+    ) -> io::Result<Self> {
         let (lend, lent) = mpsc::sync_channel::<Store>(1);
         let thread = thread::Builder::new().name("synod-snapshot".to_owned()).spawn(move || {
             let mut store = lent.recv().ok();
-            let result = store.as_deref_mut().map_or(Ok(Done::Unmarked), |store| task(store, snapshot));
+            let result =
+                store.as_deref_mut().map_or(Ok(Done::Unmarked), |store| task(store, snapshot, guard));
             (store, result)
         })?;
         *store = store.take().and_then(|store| lend.send(store).err()).map(|unsent| unsent.0);

@@ -2,11 +2,11 @@
 //! [another thread](Errand), because the leader would otherwise be deposed by each transfer.
 
 use std::collections::VecDeque;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use synod_transport::host::internal::{
-    Done, Growth, Markers, Mismatch, Next, Reason, Step, admit, check_stores, last_applied, unsaved,
+    Done, Growth, Markers, Mismatch, Next, Reason, Step, check_stores, last_applied, unsaved,
 };
 use synod_transport::host::saving::restore;
 use synod_transport::host::{Host, encode_chunk};
@@ -26,18 +26,16 @@ use crate::error::{CallError, NodeError};
 use crate::options::Options;
 use crate::shared::{SnapshotReply, answer};
 
-/// A peer that has asked for a chunk within this time still needs the rest.
-const SENDING: Duration = Duration::from_secs(5);
-
 /// A snapshot and how many of its bytes are stored, for [`Host::snapshot_stored`].
 type Report = (SnapshotMeta, u64);
 
 #[derive(Default)]
 pub(super) struct Snapshots {
     store: Option<Box<dyn SnapshotStore + Send>>,
+    /// Dropping this cancels an export, so it comes before the errand, which waits for that.
+    pub(super) markers: Markers,
     /// Has the store instead, during a step.
     errand: Option<Errand>,
-    pub(super) markers: Markers,
     last_command: LogIndex,
     /// The latest snapshot, which the service contains.
     pub(super) newest: Option<SnapshotMeta>,
@@ -49,11 +47,10 @@ pub(super) struct Snapshots {
     has_applied: bool,
     entries_since: u64,
     bytes_since: u64,
-    last_sent: Option<Instant>,
     pacing: Pacing,
     error: Option<StoreError>,
-    /// Those who wait for a snapshot, and what the end of the round tells them.
-    pub(super) callers: Vec<SnapshotReply>,
+    /// Those who wait for a snapshot that includes an entry, and what the end of the round tells them.
+    pub(super) callers: Vec<(LogIndex, SnapshotReply)>,
     decided: Vec<(SnapshotReply, Result<LogIndex, CallError>)>,
 }
 
@@ -101,12 +98,13 @@ impl Snapshots {
 
     /// Why the latest attempt to take, receive or send a snapshot has failed.
     pub(super) fn error(&self) -> Option<StoreError> {
-        self.error.as_ref().or(self.markers.refusal()).cloned()
+        self.error.clone().or_else(|| self.markers.refusal())
     }
 
     pub(super) fn note_applied(&mut self, entries: &[Entry]) {
         if let Some(command) = entries.iter().rfind(|it| it.kind == EntryKind::Command) {
-            (self.last_command, self.markers.is_empty) = (command.position.index, false);
+            self.last_command = command.position.index;
+            self.markers.note_commands();
         }
         self.has_applied = true;
         self.entries_since += entries.len() as u64;
@@ -121,6 +119,7 @@ impl Snapshots {
         service: &mut impl Service,
         (options, now): (&Options, time::Instant),
     ) -> Result<Option<Report>, NodeError> {
+        self.markers.watch(host, now);
         self.markers.warning.take().inspect(|it| tracing::warn!(node = %host.machine().id(), "{it}"));
         if std::mem::take(&mut self.is_unreported) {
             return Ok(self.report_newest());
@@ -142,12 +141,19 @@ impl Snapshots {
                 return Ok(Some(report));
             }
         }
-        let is_wanted = !self.callers.is_empty() && host.applied() > self.index();
-        let is_due = self.has_applied && self.is_due(options, self.markers.is_needed(host, now));
+        if let Some(store) = self.store.as_ref().filter(|_| self.markers.wants_free_bytes(host, now)) {
+            self.markers.note_free_bytes(store.free_bytes());
+        }
+        let is_asked = self.callers.iter().any(|(index, _)| *index > self.index());
+        let must_wait = is_asked && now < self.markers.requests_wait_until(host);
+        let is_wanted = is_asked && !must_wait;
+        let is_due = self.has_applied && self.is_due(options, host, now);
         let reason = is_wanted.then_some(Reason::Requested).or(is_due.then_some(Reason::Due));
         let step = reason.map(|it| self.markers.begin(it)).or_else(|| self.markers.poll(host, now));
         let report = step.map_or(Ok(None), |step| self.take(step, host, service, now))?;
-        for caller in std::mem::take(&mut self.callers) {
+        let saved = self.index();
+        let served = Vec::from_iter(self.callers.extract_if(.., |(index, _)| !must_wait || *index <= saved));
+        for (_, caller) in served {
             let outcome = match self.error.clone().filter(|_| is_wanted) {
                 _ if self.store.is_none() && self.errand.is_none() => Err(CallError::Unsupported),
                 Some(error) => Err(CallError::Snapshot(error)),
@@ -170,20 +176,12 @@ impl Snapshots {
         max_bytes: usize,
     ) -> Result<Option<(Class, Frame)>, NodeError> {
         let Some((store, chunk)) = self.store.as_ref().zip(message.chunk()) else { return Ok(None) };
-        let Some(bytes) = self.pacing.admit(to, chunk, Instant::now(), max_bytes) else {
-            // Nothing is sent, but the request shows that the transfer is still running.
-            self.last_sent = (chunk.offset > 0).then(Instant::now).or(self.last_sent);
-            return Ok(None);
-        };
+        let Some(bytes) = self.pacing.admit(to, chunk, Instant::now(), max_bytes) else { return Ok(None) };
         let read = store.newest().and_then(|newest| {
             let is_newest = newest.as_ref() == Some(&chunk.snapshot);
             is_newest.then(|| store.read_chunk(chunk.offset, bytes)).transpose()
         });
         let Some(part) = self.unless_fatal(read)?.flatten() else { return Ok(None) };
-        // The first chunk doesn't count as a running transfer, because it is also sent to a peer that is down.
-        if chunk.offset > 0 {
-            self.last_sent = Some(Instant::now());
-        }
         Ok(Some((message.class(), encode_chunk(message, part, max_bytes, &mut Writer::default()))))
     }
 
@@ -197,9 +195,13 @@ impl Snapshots {
     ) -> Result<Option<Report>, NodeError> {
         let store = self.store.as_deref_mut().ok_or(NodeError::NoSnapshotStore)?;
         let snapshot = chunk.snapshot.clone();
-        let received =
-            admit(store, &chunk, self.markers.copies()).and_then(|()| receive(store, chunk, bytes));
+        let received = self
+            .markers
+            .admission()
+            .check(store, &chunk, || None)
+            .and_then(|()| receive(store, chunk, bytes));
         let refusal = received.clone().err().filter(|it| matches!(it, StoreError::Stalled(_)));
+        let is_refused = refusal.is_some();
         self.markers.note_refusal(refusal, now);
         if received == Ok(snapshot.len) {
             let newest = restore(service, applied, store).map_err(NodeError::Snapshots)?;
@@ -209,16 +211,15 @@ impl Snapshots {
             return Ok(self.report_newest());
         }
         // After an error, report zero bytes, so that the transfer restarts. Report nothing for an empty snapshot, where zero would mean complete.
-        let stored =
-            if self.markers.refusal().is_some() { 0 } else { self.unless_fatal(received)?.unwrap_or(0) };
+        let stored = if is_refused { 0 } else { self.unless_fatal(received)?.unwrap_or(0) };
+        self.markers.note_stored(&snapshot, stored, now);
         Ok((snapshot.len > 0).then_some((snapshot, stored)))
     }
 
-    fn is_due(&self, options: &Options, is_needed: bool) -> bool {
+    fn is_due<M: Machine, S>(&self, options: &Options, host: &Host<M, S>, now: time::Instant) -> bool {
         let limit = Growth { commands: options.snapshot_after_entries, bytes: options.snapshot_after_bytes };
-        let is_sending = is_needed || self.last_sent.is_some_and(|at| at.elapsed() < SENDING);
         let grown = Growth { commands: self.entries_since, bytes: self.bytes_since };
-        grown.is_due(limit, self.newest.as_ref().map_or(0, |it| it.len), is_sending)
+        self.markers.is_due(grown, limit, host, now)
     }
 
     /// Takes a step. After an error, the log stays as it is, and the node tries again when the next snapshot is due.
@@ -239,7 +240,7 @@ impl Snapshots {
         let snapshot = SnapshotMeta { at, configuration, ..SnapshotMeta::default() };
         let result = match step.begin(service, self.last_command).map_err(NodeError::Service)? {
             Ok(task) if step != Step::Mark && self.markers.reason() == Reason::Kind => {
-                match Errand::start(&mut self.store, task, snapshot) {
+                match Errand::start(&mut self.store, task, snapshot, self.markers.guard()) {
                     Ok(errand) => {
                         self.errand = Some(errand);
                         return Ok(None);
@@ -247,7 +248,7 @@ impl Snapshots {
                     Err(error) => Err(error.into()),
                 }
             }
-            task => task.and_then(|task| task(store, snapshot)),
+            task => task.and_then(|task| task(store, snapshot, self.markers.guard())),
         };
         self.finish_step(result, host, service, now)
     }
@@ -259,7 +260,7 @@ impl Snapshots {
         service: &mut impl Service,
         now: time::Instant,
     ) -> Result<Option<Report>, NodeError> {
-        match self.markers.finish(result, now) {
+        match self.markers.finish(result, host, now) {
             Next::Step(step) => return self.take(step, host, service, now),
             Next::Saved(saved, reported) => {
                 (self.newest, self.error) = (Some(saved), None);
@@ -300,19 +301,4 @@ impl Snapshots {
 pub(super) fn check_end(applied: LogIndex, log: &LogSummary) -> Result<(), NodeError> {
     let log = log.last().index;
     if log < applied { Err(NodeError::LogBehind { applied, log }) } else { Ok(()) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_large_state_needs_more_entries_for_its_next_snapshot() {
-        let is_due = |len, entries_since| {
-            let newest = Some(SnapshotMeta { len, ..SnapshotMeta::default() });
-            Snapshots { newest, entries_since, ..Snapshots::default() }.is_due(&Options::default(), false)
-        };
-        assert!(is_due(64 << 20, 100_000));
-        assert!(!is_due(640_000_000, 9_999_999) && is_due(640_000_000, 10_000_000));
-    }
 }

@@ -3,6 +3,7 @@
 use core::task::{Context, Poll};
 
 use synod_transport::host::HostError;
+use synod_transport::host::internal::Growth;
 use synod_transport::machine::{Machine, Role};
 use synod_transport::net::{Inbound, Transport};
 use synod_transport::service::Service;
@@ -89,9 +90,10 @@ where
         if let Some(task) = turn.task.take() {
             let configuration = self.host.machine().configuration_at(turn.applied.index);
             let snapshot = SnapshotMeta { at: turn.applied, configuration, ..SnapshotMeta::default() };
-            self.snapshots.save(snapshot, task, now);
+            self.snapshots.save(snapshot, task, &self.host, now);
         }
-        self.snapshots.grow(commands as u64, bytes as u64, now, &self.options);
+        let grown = Growth { commands: commands as u64, bytes: bytes as u64 };
+        self.snapshots.grow(grown, &self.host, now, &self.options);
         match has_restored {
             true => self.note_restore(unapplied, now),
             false => self.note_outcome(unapplied, now),
@@ -127,7 +129,8 @@ where
         if let Some(stall) = &mut self.stall {
             if stall.unapplied.unrestored.is_some() {
                 if turn.step.take().is_some() {
-                    self.snapshots.finish_step(Err(StoreError::Stalled(stall.unapplied.cause.clone())), now);
+                    let error = StoreError::Stalled(stall.unapplied.cause.clone());
+                    self.snapshots.finish_step(Err(error), &self.host, now);
                 }
                 return Ok(false);
             }

@@ -99,7 +99,8 @@ where
             closed |= send(network, counters, to, class, frame);
             counters.frames_out > sent
         })?;
-        if closed { Err(Closed.into()) } else { Ok(asked || busy) }
+        let served = snapshots.serve_callers(host, now);
+        if closed { Err(Closed.into()) } else { Ok(asked || busy || served) }
     }
 
     pub(super) fn send_frames(&mut self) -> Result<(), NodeError> {

@@ -68,7 +68,7 @@ where
         if self.elections.down.is_some() {
             return Instant::ZERO;
         }
-        self.host.wake_at().min(self.snapshots.wake_at()).max(self.last_wake.plus(SHORTEST_SLEEP))
+        self.host.wake_at().min(self.snapshots.wake_at(&self.host)).max(self.last_wake.plus(SHORTEST_SLEEP))
     }
 
     /// If the report that the leader is down waits for its turn, passes it on now. Returns whether it did. A replica needs its timeouts to take part

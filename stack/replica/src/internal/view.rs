@@ -87,6 +87,13 @@ impl View {
         self.standing.situation.zip(slot).is_some_and(|(now, slot)| now.live.contains(slot))
     }
 
+    /// Whether this node is the only voter, and no learner has acknowledged a snapshot or an entry yet.
+    pub fn has_only_copy(&self, own: NodeId) -> bool {
+        let members = &self.members.1;
+        let has_copy = |id| members.votes(id) || self.matched.get(&id).is_some_and(|it| *it > LogIndex::ZERO);
+        members.votes(own) && !members.iter().any(|(id, _)| id != own && has_copy(id))
+    }
+
     pub fn has_caught_up(&self, member: NodeId) -> bool {
         self.standing
             .situation

@@ -131,7 +131,7 @@ impl Node {
         let (report, state) = (self.require_uncontested().and(self.report()), self.state());
         let member = Some(state.identity).filter(Identity::is_member);
         let leader = state.leader().filter(|_| report.is_ok());
-        let is_alone = state.view.as_ref().is_some_and(|it| it.members.1.ids().len() == 1);
+        let is_alone = state.view.as_ref().is_some_and(|it| it.has_only_copy(state.identity.id));
         Status {
             cluster: member.map(|it| it.cluster.id()),
             id: member.map(|it| it.id),

@@ -1,6 +1,6 @@
 //! Stores in memory that outlive their node, and that a test can copy, swap or lose.
 
-use std::io::Read;
+use std::io::{self, Read, Write};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
@@ -43,6 +43,16 @@ pub(crate) struct Image {
     pub(crate) free_bytes: Option<u64>,
     /// How many full snapshots were installed.
     pub(crate) installed: u64,
+    /// A chunk that ends beyond this offset finds the disk full.
+    pub(crate) snapshot_room: Option<u64>,
+    /// The largest offset of a chunk so far.
+    pub(crate) furthest_offset: u64,
+    /// For how long each chunk, and each look at the free space, blocks its thread.
+    pub(crate) chunk_time: Duration,
+    /// Whether a frozen state is written until that fails, how often that has begun, and whether it goes on.
+    pub(crate) has_endless_export: bool,
+    pub(crate) exports: u64,
+    pub(crate) is_exporting: bool,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -100,6 +110,18 @@ impl Disk {
             Snapshots(self.clone(), snapshots),
             Journal(self.clone()),
         )
+    }
+
+    fn export_endlessly(&self, out: &mut dyn Write) -> io::Result<()> {
+        self.image().exports += 1;
+        self.image().is_exporting = true;
+        let mut written = Ok(());
+        while written.is_ok() && self.image().has_endless_export {
+            std::thread::sleep(Duration::from_millis(10));
+            written = out.write_all(&[0]);
+        }
+        self.image().is_exporting = false;
+        written
     }
 
     fn write(&self) -> Result<MutexGuard<'_, Image>, StoreError> {
@@ -186,6 +208,14 @@ impl SnapshotStore for Snapshots {
     }
 
     fn write_chunk(&mut self, offset: u64, chunk: &[u8]) -> Result<(), StoreError> {
+        let mut image = self.0.image();
+        image.furthest_offset = image.furthest_offset.max(offset);
+        if image.snapshot_room.is_some_and(|room| offset + chunk.len() as u64 > room) {
+            return Err(StoreError::Full);
+        }
+        let chunk_time = image.chunk_time;
+        drop(image);
+        std::thread::sleep(chunk_time);
         self.1.write_chunk(offset, chunk)
     }
 
@@ -207,6 +237,8 @@ impl SnapshotStore for Snapshots {
     }
 
     fn free_bytes(&self) -> Option<u64> {
+        let chunk_time = self.0.image().chunk_time;
+        std::thread::sleep(chunk_time);
         self.0.image().free_bytes
     }
 
@@ -242,9 +274,14 @@ impl Service for Journal {
     }
 
     fn snapshot(&self) -> Result<Frozen, StoreError> {
+        if self.0.image().has_endless_export {
+            let disk = self.0.clone();
+            return Ok(Box::new(move |out| disk.export_endlessly(out)));
+        }
         let (applied, mut numbers) = self.0.image().state.clone();
         numbers.push(applied.get());
-        Ok(Box::new(move |out| numbers.iter().try_for_each(|it| out.write_all(&it.to_le_bytes()))))
+        let bytes = Vec::from_iter(numbers.into_iter().flat_map(u64::to_le_bytes));
+        Ok(Box::new(move |out| bytes.chunks(4096).try_for_each(|it| out.write_all(it))))
     }
 
     fn sync_as_snapshot(&mut self) -> Result<Option<LogIndex>, StoreError> {

@@ -232,6 +232,8 @@ async fn a_new_node_without_room_refuses_with_the_sizes(case: Case) {
     site.join_during(1, async |site| {
         assert_eq!(refusal(site, 1).await, 24);
         assert_eq!(site.stored(1), Stored::Nothing);
+        until(async || site.log.text().contains("this node is still catching up with the leader: ")).await;
+        assert!(!site.log.text().contains("behind a NAT"), "{}", site.log.text());
         std::fs::remove_file(ballast(1)).unwrap();
     })
     .await;

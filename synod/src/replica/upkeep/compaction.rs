@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryFutureExt as _};
-use synod_node::internal::{Stage, Storing};
+use synod_node::internal::{Stage, Storing, snapshot_now};
 use synod_node::{Consistency, Handle, SnapshotError};
 use synod_replica::internal::view::View;
 use synod_service::internal::{Condition, Feed};
@@ -67,7 +67,7 @@ impl LocalReplica {
             Stage::Fetching => format!("receiving a snapshot, {} MiB so far", done >> 20),
             Stage::Restoring(len) => format!("restoring a snapshot, {}", part(len)),
         });
-        let is_alone = uses_markers && self.view.borrow().members.1.ids().len() == 1;
+        let is_alone = uses_markers && self.view.borrow().has_only_copy(self.handle.status().id);
         let alone = "its database is the only copy of the state, so it depends on backups";
         transfer.into_iter().chain(is_alone.then(|| alone.to_owned()))
     }
@@ -77,11 +77,24 @@ impl LocalReplica {
         self.handle.status().applied_index.get() > self.stored.purged.load(Relaxed)
     }
 
-    /// Takes a snapshot. With `purges_all`, no entry that is applied by now stays in the log for slow followers.
+    /// Takes a snapshot, even if that ends a transfer. With `purges_all`, no entry that is applied by now stays in the log for slow followers.
     pub(crate) async fn compact(&self, purges_all: bool) -> Result<SnapshotMeta, SnapshotError> {
+        self.purge_with(snapshot_now(&self.handle), purges_all).await
+    }
+
+    /// Purges the whole log once no transfer advances. An operator's job may ask more often than a transfer takes.
+    pub(super) async fn compact_for_operator(&self) -> Result<SnapshotMeta, SnapshotError> {
+        self.purge_with(self.handle.snapshot(), true).await
+    }
+
+    async fn purge_with(
+        &self,
+        snapshot: impl Future<Output = Result<SnapshotMeta, SnapshotError>>,
+        purges_all: bool,
+    ) -> Result<SnapshotMeta, SnapshotError> {
         let through = if purges_all { self.handle.status().applied_index.get() } else { 0 };
         self.stored.purge_through.fetch_max(through, Relaxed);
-        let snapshot = self.handle.snapshot().await?;
+        let snapshot = snapshot.await?;
         self.stored.purged.fetch_max(through, Relaxed);
         Ok(snapshot)
     }
@@ -145,7 +158,7 @@ pub(crate) async fn compact_all(replicas: Vec<(LocalReplica, bool)>, election_ti
 pub(crate) async fn compact_now(replicas: Vec<LocalReplica>) -> Vec<(u64, Result<u64, SnapshotError>)> {
     let each = |replica: LocalReplica| async move {
         let len = match replica.can_purge() {
-            true => replica.compact(true).await.map(|snapshot| snapshot.len),
+            true => replica.compact_for_operator().await.map(|snapshot| snapshot.len),
             false => Ok(replica.usage().snapshot_bytes),
         };
         (replica.stored.group, len)

@@ -146,7 +146,8 @@ pub(super) async fn repeat_snapshots(upkeep: &DiskUpkeep, set: &ReplicaSet, mut 
         // Pause to avoid a tight loop: a snapshot that doesn't fit fills the disk itself, and frees it again when it fails.
         sleep(pause).await;
         let (begun, replicas) = (Instant::now(), (set.replicas)().into_iter());
-        let failed = replicas.filter(|it| it.handle.status().snapshot_failure.is_some());
+        let failed =
+            replicas.filter(|it| it.handle.status().snapshot_failure.is_some() && !it.serves_transfer());
         compact_all(failed.map(|it| (it, false)).collect(), upkeep.group.election_timeout).await;
         pause = RECLAIM_PAUSE.max(begun.elapsed() * 10);
     }

@@ -53,7 +53,7 @@ impl Shrinker {
 
     /// Takes a snapshot and purges the whole log.
     pub(crate) async fn shrink(&self, replica: &LocalReplica) -> Result<SnapshotMeta, SnapshotError> {
-        let snapshot = self.compact(replica, true).await?;
+        let snapshot = self.in_new_segment(replica.compact_for_operator()).await?;
         for _ in 0..PAUSES.0 {
             if total(&self.sizes()) < MIN_BYTES {
                 break;
@@ -121,9 +121,16 @@ impl Shrinker {
     }
 
     async fn compact(&self, replica: &LocalReplica, purges_all: bool) -> Result<SnapshotMeta, SnapshotError> {
+        self.in_new_segment(replica.compact(purges_all)).await
+    }
+
+    async fn in_new_segment(
+        &self,
+        compact: impl Future<Output = Result<SnapshotMeta, SnapshotError>>,
+    ) -> Result<SnapshotMeta, SnapshotError> {
         // Start a new segment before the snapshot: under load, the old one can't be deleted otherwise. A full disk may have room only after the purge.
         let has_left = self.leave_segment().await;
-        let snapshot = replica.compact(purges_all).await?;
+        let snapshot = compact.await?;
         if !has_left {
             self.leave_segment().await;
         }
