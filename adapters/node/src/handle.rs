@@ -331,7 +331,7 @@ mod tests {
         let mut reply = pin!(handle.receive(reply));
         assert!(poll(reply.as_mut()).is_pending(), "nobody has replied");
         drop(requests);
-        place.send(Box::new((None, to)));
+        place.send(Box::new((StoreCall::Snapshot, to)));
         assert_eq!(poll(reply), Poll::Ready(None));
     }
 }

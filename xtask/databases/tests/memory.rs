@@ -394,5 +394,5 @@ async fn only_1024_acquisitions_are_under_way_in_all_subkeys_but_renewals_pass()
     timeout(moment, &mut delayed).await.unwrap_err();
     timeout(moment, lock.renew()).await.unwrap().unwrap();
     gate.add_permits(1);
-    delayed.await.unwrap();
+    delayed.await.unwrap().release().await;
 }

@@ -202,7 +202,11 @@ mod mistakes {
     fn a_caller_that_waits_only_for_the_reply() {
         async fn snapshot(handle: &Handle<()>) -> Answer {
             let (to, reply) = oneshot::channel();
-            handle.snapshots.send(Box::new((None, to))).await.map_err(|_| ProposeError::Stopped)?;
+            handle
+                .snapshots
+                .send(Box::new((StoreCall::Snapshot, to)))
+                .await
+                .map_err(|_| ProposeError::Stopped)?;
             reply.await.map(|_| Bytes::new()).map_err(|_| ProposeError::Unknown)
         }
         breaks("WaitsOnlyForReply", Bound::All, "deadlock", || {

@@ -117,7 +117,7 @@ impl Disk {
         self.image().is_exporting = true;
         let mut written = Ok(());
         while written.is_ok() && self.image().has_endless_export {
-            std::thread::sleep(Duration::from_millis(10));
+            be_slow(Duration::from_millis(10));
             written = out.write_all(&[0]);
         }
         self.image().is_exporting = false;
@@ -215,7 +215,7 @@ impl SnapshotStore for Snapshots {
         }
         let chunk_time = image.chunk_time;
         drop(image);
-        std::thread::sleep(chunk_time);
+        be_slow(chunk_time);
         self.1.write_chunk(offset, chunk)
     }
 
@@ -238,7 +238,7 @@ impl SnapshotStore for Snapshots {
 
     fn free_bytes(&self) -> Option<u64> {
         let chunk_time = self.0.image().chunk_time;
-        std::thread::sleep(chunk_time);
+        be_slow(chunk_time);
         self.0.image().free_bytes
     }
 
@@ -303,6 +303,12 @@ impl Service for Journal {
         self.0.write()?.state = (LogIndex::new(numbers.pop().unwrap()), numbers);
         Ok(())
     }
+}
+
+/// Blocks, as a slow disk does.
+fn be_slow(time: Duration) {
+    let (_sender, never) = std::sync::mpsc::channel::<()>();
+    never.recv_timeout(time).unwrap_err();
 }
 
 pub(crate) fn number(bytes: &[u8]) -> u64 {
