@@ -162,13 +162,21 @@ async fn a_group_whose_survivor_has_lost_its_database_is_recovered_only_once_tha
     fs::rename(&directory, &intact).unwrap();
     site.start(0).await;
     let groups = site.hosts.remote(5).groups().with_timeout(PATIENCE);
-    let outcome = groups.recover("other").await;
+    // The leader may not have noticed yet that the survivor has restarted.
+    let recover = async || {
+        let attempt = async || match groups.recover("other").await {
+            Err(error) if error.to_string().contains("and is down") => Err(error.into()),
+            outcome => Ok(outcome),
+        };
+        synod_kit::eventually_async("an answer about the survivor", attempt).await.unwrap()
+    };
+    let outcome = recover().await;
     let holders = Vec::from_iter((0..5).filter(|at| site.database(*at).is_some()));
     assert!(outcome.is_err(), "the survivor has a {:?}, and {holders:?} have a database", site.stored(0));
     site.stop(0).await;
     fs::remove_dir_all(&directory).unwrap();
     fs::rename(&intact, &directory).unwrap();
     site.start(0).await;
-    groups.recover("other").await.unwrap();
+    recover().await.unwrap();
     assert_eq!(site.digest().await, digest);
 }
