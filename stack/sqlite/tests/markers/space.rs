@@ -232,8 +232,12 @@ async fn a_new_node_without_room_refuses_with_the_sizes(case: Case) {
     site.join_during(1, async |site| {
         assert_eq!(refusal(site, 1).await, 24);
         assert_eq!(site.stored(1), Stored::Nothing);
-        until(async || site.log.text().contains("this node is still catching up with the leader: ")).await;
-        assert!(!site.log.text().contains("behind a NAT"), "{}", site.log.text());
+        // A start waits only for the default group.
+        if case.group.is_none() {
+            let log = || site.log.text();
+            until(async || log().contains("this node is still catching up with the leader: ")).await;
+            assert!(!log().contains("behind a NAT"), "{}", log());
+        }
         std::fs::remove_file(ballast(1)).unwrap();
     })
     .await;
